@@ -6,6 +6,7 @@ use crate::ledger_commands::Cluster;
 use conclave_config::home::node_config::NodeHome;
 use conclave_consensus::agreement::pbft::{Pbft, PbftConfig};
 use conclave_consensus::clients::frames::read_wire::{self, Answer, Consistency, Question};
+use conclave_consensus::clients::frames::seal_wire;
 use conclave_consensus::common::outcome::Found;
 use conclave_consensus::common::wire::FRAME_BYTES_MAX;
 use conclave_consensus::execution::kv::{Operation, Transaction};
@@ -73,7 +74,10 @@ impl Client {
 
     /// Returns the token of the next answer.
     async fn answered(&mut self) -> u64 {
-        let frame = next(&mut self.answers).await;
+        let mut frame = next(&mut self.answers).await;
+        while seal_wire::is_in(&frame) {
+            frame = next(&mut self.answers).await;
+        }
         let Answer { token, found } = read_wire::decode(&frame, FRAME_BYTES_MAX).unwrap();
         assert!(matches!(found, Found::State(_)), "{found:?}");
         token

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use conclave_config::dial::Host;
 use conclave_consensus::clients::frames::client_wire::{ClientFrame, NodeFrame};
 use conclave_consensus::clients::frames::epoch_wire::EPOCH_ENDS_MAX;
+use conclave_consensus::clients::frames::seal_wire;
 use conclave_consensus::common::message::EpochEnd;
 use conclave_consensus::common::types::{Epoch, ReplicaId};
 use conclave_consensus::common::wire::{self, FRAME_BYTES_MAX};
@@ -63,13 +64,22 @@ async fn page(streams: &mut Streams, from: Epoch) -> Option<(Vec<EpochEnd>, usiz
     let question = wire::encode(&ClientFrame::EpochEnds { from: from.0 });
     let frame = Bytes::from([&frame_header(question.len())[..], &question].concat());
     streams.send.write_chunk(frame).await.ok()?;
+    let mut payload = next_frame(streams).await?;
+    // A replica announces its seals unasked.
+    while seal_wire::is_in(&payload) {
+        payload = next_frame(streams).await?;
+    }
+    let NodeFrame::EpochEnds(ends) = wire::decode(&payload, FRAME_BYTES_MAX).ok()? else {
+        return None;
+    };
+    Some((ends, payload.len()))
+}
+
+async fn next_frame(streams: &mut Streams) -> Option<Vec<u8>> {
     let mut header = [0; FRAME_HEADER];
     streams.receive.read_exact(&mut header).await.ok()?;
     let size = Some(u32::from_le_bytes(header) as usize).filter(|it| *it <= FRAME_BYTES_MAX)?;
     let mut payload = vec![0; size];
     streams.receive.read_exact(&mut payload).await.ok()?;
-    let NodeFrame::EpochEnds(ends) = wire::decode(&payload, FRAME_BYTES_MAX).ok()? else {
-        return None;
-    };
-    Some((ends, size))
+    Some(payload)
 }
