@@ -32,7 +32,7 @@ def verify_disclosure(file: Node, genesis: Genesis) -> ProvenRequest | ProvenVal
     key, value = file["key"].hex(), file["value"].hex()
     commitment = digest("commitment", file["blinding"].hex(32), key, value)
     require(
-        any(it == key and _commitment(stored) == commitment for it, stored in _stored(proven)),
+        _commitment(dict(_stored(proven)).get(key, b"")) == commitment,
         "its proof does not show that its key had its value",
     )
     return replace(proven, disclosed=Disclosed(key, value))
@@ -45,7 +45,7 @@ def _commitment(stored: bytes) -> bytes | None:
 
 
 def _stored(proven: ProvenRequest | ProvenValue) -> Iterator[tuple[bytes, bytes]]:
-    """Yield the keys with the values that they are proven to have had."""
+    """Yield the proven row, or the writes of a request in their order, of which the last counts."""
     if isinstance(proven, ProvenRequest):
         yield from ((_bytes(key), _bytes(value)) for key, value in _shown_puts(proven.request))
         with suppress(NotProvenError):
@@ -58,14 +58,18 @@ def _stored(proven: ProvenRequest | ProvenValue) -> Iterator[tuple[bytes, bytes]
 
 
 def _shown_puts(request: Request) -> list[Any]:
-    """Return the puts that ran, as an account shows them, unless the request is a store call."""
+    """Return the puts that ran, as an account shows them, unless the request is a store call.
+
+    A deletion counts as a put of nothing.
+    """
     asked = decode(request.operations or b"", REQUESTS)
     match asked, decode(request.outcome.answer or b"", ANSWERS):
         case {"Transaction": branches}, {"Transaction": {"Done": done}}:
             branch = branches["then" if done["succeeded"] else "otherwise"]
             ran = zip(branch, done["results"], strict=False)
-            puts = [it["Put"] for it, result in ran if "Put" in it and "Put" in result]
-            return [(it["key"], it["value"]) for it in puts]
+            kinds = {"Put", "Delete"}
+            writes = [it[kind] for it, result in ran for kind in kinds.intersection(it, result)]
+            return [(it["key"], it.get("value", "")) for it in writes]
         case {"Governance": {"Recover": part}}, {"Governance": {"Recovered": recovered}}:
             return [row for at, row in enumerate(part["rows"]) if at not in recovered["left_out"]]
         case _, {"Application": answer} | {"Governance": {"Deployed": {"answer": answer}}}:

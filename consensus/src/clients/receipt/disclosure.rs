@@ -73,7 +73,8 @@ impl Disclosure {
         }
     }
 
-    /// The values that the key is proven to have had. A put in a branch that did not run proves nothing.
+    /// The value that the key is proven to have had. No reader ever saw a put in a branch that did not run, or one that its own
+    /// request has undone.
     fn stored(&self, facts: &Facts) -> Vec<Vec<u8>> {
         if let Facts::Value(facts) = facts {
             let entry = facts.entry.iter().filter(|entry| entry.key == self.key);
@@ -85,11 +86,10 @@ impl Disclosure {
             let mut asked: Transaction = wire::decode(operations, usize::MAX).unwrap_or_default();
             return asked.puts_mut().into_iter().map(|(_, value)| value.clone()).collect();
         }
-        let changes = changes_of(&self.key, &receipt.request, &receipt.result).into_iter();
-        Vec::from_iter(changes.filter_map(|change| match change {
-            KeyChange::Put { value, .. } => Some(value),
-            KeyChange::Delete => None,
-        }))
+        match changes_of(&self.key, &receipt.request, &receipt.result).pop() {
+            Some(KeyChange::Put { value, .. }) => vec![value],
+            Some(KeyChange::Delete) | None => Vec::new(),
+        }
     }
 
     /// The text form, which JavaScript can parse and write again.
