@@ -10,6 +10,7 @@ use conclave_consensus::common::types::Sequence;
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::kv::call::{Call, CallError, Reply, Response, Revision};
 use conclave_consensus::execution::sessions::RequestPosition;
+use std::borrow::Cow;
 use std::time::Instant;
 
 use crate::client::Client;
@@ -82,15 +83,24 @@ impl Client {
     /// [`CallFailure::is_unknown`] says whether the call may have run all the same.
     pub async fn call(&self, call: &Call) -> Result<Called, CallFailure> {
         let began = Instant::now();
+        let mut operations = call.encode();
+        self.check_size(&operations).await?;
         let sealed = self.seal_request(call, began).await?;
-        let mut called = self.call_as_it_is(&sealed, began).await?;
+        if let Cow::Owned(sealed) = &sealed {
+            operations = sealed.encode();
+            self.check_size(&operations).await?;
+        }
+        let mut called = self.call_as_it_is(&sealed, operations, began).await?;
         self.open_result(&mut called.response, call.is_read(), began).await?;
         Ok(called)
     }
 
-    async fn call_as_it_is(&self, call: &Call, called: Instant) -> Result<Called, CallFailure> {
-        let mut operations = call.encode();
-        self.check_size(&operations).await?;
+    async fn call_as_it_is(
+        &self,
+        call: &Call,
+        mut operations: Vec<u8>,
+        called: Instant,
+    ) -> Result<Called, CallFailure> {
         for _ in 1..ATTEMPTS_MAX {
             match self.call_once(operations, call, called).await {
                 Err(CallFailure::Refused(CallError::BlockFull)) => operations = call.encode(),

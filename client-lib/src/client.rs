@@ -19,6 +19,7 @@ use conclave_consensus::execution::kv::{
 };
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
+use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
@@ -208,7 +209,7 @@ impl Client {
         let timeout = home.config.timeout;
         let key = home.key.public();
         let observes = observer.is_some();
-        let seals = Arc::new(SealState::load(&home)?);
+        let seals = Arc::new(SealState::load(&home, observes)?);
         let driver = Driver::new(home.clone(), receipts, observer)?;
         let about = ClientInfo {
             known: driver.known(),
@@ -475,18 +476,19 @@ impl Client {
     /// whether it may have run. [`ClientError::Refused`] when the cluster said no.
     pub async fn transact(&self, transaction: &Transaction) -> Result<Committed, ClientError> {
         let called = Instant::now();
+        // A transaction that is too large is refused without a word from the cluster.
+        let mut operations = self.encode_within_limit(transaction).await?;
         let sealed = self.seal_request(transaction, called).await?;
-        let mut committed = self.transact_as_it_is(&sealed, called).await?;
+        if let Cow::Owned(sealed) = &sealed {
+            operations = self.encode_within_limit(sealed).await?;
+        }
+        let mut committed = self.transact_as_it_is(&sealed, operations, called).await?;
         let is_read = !writes(&transaction.then) && !writes(&transaction.otherwise);
         self.open_result(&mut committed.results[..], is_read, called).await?;
         Ok(committed)
     }
 
-    async fn transact_as_it_is(
-        &self,
-        transaction: &Transaction,
-        called: Instant,
-    ) -> Result<Committed, ClientError> {
+    async fn encode_within_limit(&self, transaction: &Transaction) -> Result<Vec<u8>, ClientError> {
         let operations = wire::encode(transaction);
         if operations.len() > self.transaction_bytes_max() {
             // The limit may have been raised.
@@ -495,6 +497,15 @@ impl Client {
         if operations.len() > self.transaction_bytes_max() {
             return Err(self.too_large(transaction, operations.len()));
         }
+        Ok(operations)
+    }
+
+    async fn transact_as_it_is(
+        &self,
+        transaction: &Transaction,
+        operations: Vec<u8>,
+        called: Instant,
+    ) -> Result<Committed, ClientError> {
         let writes = writes(&transaction.then) || writes(&transaction.otherwise);
         if !writes
             && !self.orders_reads()

@@ -1,5 +1,6 @@
 //! Turns a failed call into the error of a gateway that serves etcd's API.
 
+use conclave_consensus::common::outcome::Refusal;
 use conclave_consensus::execution::kv::call::CallError;
 use conclave_etcd::ClusterError;
 
@@ -12,6 +13,10 @@ impl From<CallFailure> for ClusterError {
             CallFailure::Refused(error) => Self::Refused(error),
             CallFailure::NotSwitched => Self::Refused(CallError::NotSwitched),
             CallFailure::Client(ClientError::Refused(refusal)) => Self::Refused(refusal.into()),
+            // Sending it again would not help, which etcd's clients learn from this refusal's code.
+            CallFailure::Client(error) if error.kind() == ErrorKind::Sealed => {
+                Self::Refused(Refusal::Malformed(error.to_string()).into())
+            }
             CallFailure::Client(error) if lacks_reply(&error) => Self::NoReply(error.to_string()),
             CallFailure::Client(error @ ClientError::Rejected { .. }) => {
                 Self::Rejected(error.to_string())

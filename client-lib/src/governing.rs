@@ -90,7 +90,11 @@ impl Client {
             let text = format!("the operation has {bytes} bytes; at most {limit} are allowed");
             return Err(ClientError::Invalid(text).into());
         }
-        let ordered = self.order(operations, !operation.is_read(), Instant::now());
+        let called = Instant::now();
+        if let Operation::Recover(part) = operation {
+            self.check_rows(part, called).await?;
+        }
+        let ordered = self.order(operations, !operation.is_read(), called);
         let Proven { completion, links } = ordered.await?;
         let header = &completion.proof.block.header;
         let governed = match &completion.outcome {

@@ -27,11 +27,13 @@ pub(crate) struct SealState {
     /// The directory that the client may write.
     directory: PathBuf,
     cluster: Digest,
+    /// Whether all that the client learns is the word of one observer, which the home's other processes must not inherit.
+    observes: bool,
 }
 
 impl SealState {
     /// Reads the file beside the session file. The one beside the key, which an owner may have put there, fills its gaps.
-    pub(crate) fn load(home: &SharedHome) -> Result<Self, ConfigError> {
+    pub(crate) fn load(home: &SharedHome, observes: bool) -> Result<Self, ConfigError> {
         let (directories, cluster) = (home.config.directories(), home.cluster);
         let mut file = SealsFile::load(directories[0], cluster)?;
         if directories[1] != directories[0] {
@@ -47,6 +49,7 @@ impl SealState {
             reloaded: Mutex::new(Instant::now()),
             directory: directories[0].to_owned(),
             cluster,
+            observes,
         })
     }
 
@@ -60,6 +63,9 @@ impl SealState {
 
     /// Takes what another process has accepted, and stores what this one has learned. A home that cannot be written works without.
     pub(crate) fn exchange_with_file(&self) {
+        if self.observes {
+            return;
+        }
         let exchanged = self.update_file(|file| {
             let mut keyring = self.keyring.write();
             let list = std::sync::Arc::clone(keyring.list());

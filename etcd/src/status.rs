@@ -93,7 +93,7 @@ fn refused(error: &CallError) -> Status {
                 ),
             ),
             Refusal::TooLarge { .. } => TOO_LARGE.into(),
-            Refusal::Malformed(_) => own(Code::InvalidArgument, error),
+            Refusal::Malformed(reason) => own(Code::InvalidArgument, reason),
             // The session is confused about this request, so an earlier copy may have run.
             Refusal::NotOpen(_)
             | Refusal::OpenCount { .. }

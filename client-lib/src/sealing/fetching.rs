@@ -1,9 +1,12 @@
 //! Reads the list of seals and their generations from the cluster, whenever the keyring lacks them.
 
+use conclave_config::home::encryption_keys::EncryptionKeys;
+use conclave_consensus::clients::client::announced_seals::AnnouncedSeals;
 use conclave_consensus::clients::client::client_core::Proven;
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::clients::sealing::{Cause, Keyring};
 use conclave_consensus::common::outcome::{Outcome, Refusal};
+use conclave_consensus::common::tagged;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::governance::extended::{Denial, Operation, Reply};
 use conclave_consensus::execution::governance::seals::{Generation, Seals};
@@ -150,21 +153,50 @@ impl Client {
         Ok(())
     }
 
+    /// Uses the home's keys on a thread of their own, since a passphrase may have to be typed.
+    async fn with_keys<T: Send + 'static>(
+        &self,
+        act: impl FnOnce(&mut EncryptionKeys) -> T + Send + 'static,
+    ) -> Result<T, ClientError> {
+        let state = Arc::clone(self.seal_state());
+        let act = move || {
+            let mut keys = state.keys.lock();
+            if keys.refresh() {
+                state.keyring.write().forget_failures();
+            }
+            act(&mut keys)
+        };
+        tokio::task::spawn_blocking(act).await.map_err(|_| ClientError::Stopped)
+    }
+
     /// The secrets of a generation, or why the home cannot unwrap them.
     async fn unwrap(
         &self,
         generation: Generation,
     ) -> Result<Result<Vec<Secret>, String>, ClientError> {
-        let (state, cluster) = (Arc::clone(self.seal_state()), self.cluster());
-        // A key's passphrase may have to be typed.
-        let unwrap = move || {
-            let mut keys = state.keys.lock();
-            if keys.refresh() {
-                state.keyring.write().forget_failures();
-            }
-            keys.unwrap(&generation, &cluster)
+        let cluster = self.cluster();
+        self.with_keys(move |keys| keys.unwrap(&generation, &cluster)).await
+    }
+
+    /// The secrets from the time in which the home's organization was a recipient, if there was one.
+    async fn former_secrets(
+        &self,
+        newest: Generation,
+        consistency: Consistency,
+        called: Instant,
+    ) -> Result<Vec<Secret>, ClientError> {
+        let prefix = newest.prefix.clone();
+        let Some(number) = self.with_keys(move |keys| keys.last_generation_before(&newest)).await?
+        else {
+            return Ok(Vec::new());
         };
-        tokio::task::spawn_blocking(unwrap).await.map_err(|_| ClientError::Stopped)
+        let read = Operation::ShowGeneration { prefix, number };
+        match self.read_seals(&read, consistency, called).await? {
+            Some(Reply::Generation(signed)) => {
+                Ok(self.unwrap(signed.value).await?.unwrap_or_default())
+            }
+            Some(_) | None => Ok(Vec::new()),
+        }
     }
 
     /// Has an operation ordered. Returns its block and its reply, which is `None` before cluster version 4.
@@ -177,7 +209,7 @@ impl Client {
             self.order(operation.encode(), !operation.is_read(), called).await?;
         let height = completion.proof.block.header.height;
         match completion.outcome {
-            Outcome::Executed(result) => Ok((height, Reply::decode(&result))),
+            Outcome::Executed(result) => Ok((height, decode(&result)?)),
             // That is how such a cluster refuses an owner.
             Outcome::Refused(Refusal::Role { .. }) => Ok((height, None)),
             Outcome::Refused(refusal) => Err(ClientError::Refused(refusal)),
@@ -197,20 +229,41 @@ impl Client {
         else {
             return Ok(false);
         };
+        let (state, prefix) = (self.seal_state(), signed.value.prefix.clone());
         let secrets = self.unwrap(signed.value.clone()).await?;
-        let is_learned = self.seal_state().keyring.write().learn(*signed, secrets).is_ok();
-        self.seal_state().exchange_with_file();
+        let is_newest = state.keyring.read().generation(&prefix).is_none();
+        let former = if is_newest && secrets.is_err() {
+            Some(self.former_secrets(signed.value.clone(), consistency, called).await?)
+        } else {
+            None
+        };
+        let is_learned = {
+            let mut keyring = state.keyring.write();
+            let learned = keyring.learn(*signed, secrets);
+            if let Some(former) = former {
+                keyring.learn_former_secrets(&prefix, former);
+            }
+            learned.is_ok()
+        };
+        state.exchange_with_file();
         Ok(is_learned)
     }
 
-    async fn read_seals(
+    /// Runs an operation that only reads. Its reply is `None` before cluster version 4.
+    pub(super) async fn read_seals(
         &self,
         read: &Operation,
         consistency: Consistency,
         called: Instant,
     ) -> Result<Option<Reply>, ClientError> {
-        if let Some(state) = self.read_unordered(read.encode(), consistency, called).await? {
-            return Ok(Reply::decode(&state.answer));
+        // A client that reaches no quorum would only wait for the replies that an unordered read needs.
+        let must_order = consistency != Consistency::Stale
+            && self.seal_state().started.elapsed() >= ANNOUNCEMENT_TIME
+            && !self.announced_seals(AnnouncedSeals::are_of_a_quorum);
+        if !must_order
+            && let Some(state) = self.read_unordered(read.encode(), consistency, called).await?
+        {
+            return decode(&state.answer);
         }
         for _ in 1..ATTEMPTS_MAX {
             match self.order_seals(read, called).await?.1 {
@@ -225,4 +278,11 @@ impl Client {
     async fn turn_to_read(&self, called: Instant) -> Option<MutexGuard<'_, Option<Instant>>> {
         timeout_at((called + self.timeout()).into(), self.seal_state().reading.lock()).await.ok()
     }
+}
+
+/// Reads a result. One with another tag is the refusal of a cluster before version 4.
+fn decode(result: &[u8]) -> Result<Option<Reply>, ClientError> {
+    let decode =
+        |_| Reply::decode(result).ok_or_else(|| ClientError::unreadable("it is malformed"));
+    tagged::body(tagged::EXTENDED_GOVERNANCE, result).map(decode).transpose()
 }

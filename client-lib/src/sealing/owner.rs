@@ -1,10 +1,12 @@
 //! What an owner does: it publishes its organization's encryption key, gives that key to its clients, and chooses recipients.
 
-use conclave_config::client_key::Passphrase;
+use conclave_config::client_key::{self, Passphrase};
+use conclave_config::home::client_config::ClientConfig;
 use conclave_config::home::encryption_keys::{self, IN_AGENT};
+use conclave_config::home::node_config;
 use conclave_config::home::seals_file::SealsFile;
 use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::clients::sealing::{Cause, Draft, Keyring};
+use conclave_consensus::clients::sealing::{Cause, Draft, Keyring, SealError};
 use conclave_consensus::common::types::{ClientId, Sequence};
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::governance::extended::{Denial, Operation, Reply};
@@ -22,6 +24,9 @@ use std::time::Instant;
 use crate::client::Client;
 use crate::error::ClientError;
 use crate::governing::GovernError;
+
+/// The advice to a new owner, who cannot derive its predecessor's encryption keys.
+const NEW_OWNER_LACKS_KEY: &str = "another owner has made your organization's key; copy the files encryption-key.N from one of its clients into this home";
 
 /// A change of who can read a prefix.
 #[derive(Clone, Debug)]
@@ -60,22 +65,23 @@ impl Client {
     /// Returns the key files.
     ///
     /// # Errors
-    /// As [`Self::recipient`], and when a file cannot be written.
+    /// As [`Self::recipient`], when the home is not for its clients, and when a file cannot be written.
     pub async fn hand_out_keys(
         &self,
         home: &Path,
         passphrase: Option<&Passphrase>,
     ) -> Result<Vec<PathBuf>, GovernError> {
         let ownership = self.ownership().await?;
+        self.check_home(home, &ownership.organization).await?;
         let (own, key) = self.own_recipient(&ownership, false)?;
         let mut keys = BTreeMap::from([(own.value.number, Arc::new(key))]);
         // A prefix has an earlier key until its owner has added the new recipient file.
         for seal in &ownership.seals.prefixes {
-            let called = Instant::now();
-            self.with_secrets(&[seal.prefix.as_bytes()], called, |_| Ok(())).await?;
             let generation = self.generation(seal.prefix.as_bytes()).await?;
             let recipients = generation.iter().flat_map(Generation::recipients);
             for recipient in recipients.filter(|it| it.organization == ownership.organization) {
+                // This advances what the home trusts, which the client inherits.
+                self.with_secrets(&[seal.prefix.as_bytes()], Instant::now(), |_| Ok(())).await?;
                 let key = self
                     .seal_state()
                     .keys
@@ -108,7 +114,10 @@ impl Client {
         let is_new = matches!(change, SealChange::Create(_) | SealChange::Continue(..));
         let mut draft = match (ownership.seals.get(prefix), is_new) {
             (Some(seal), false) => self.next_draft(&ownership, seal).await?,
-            (None, true) => self.first_draft(&ownership, prefix, &change)?,
+            (None, true) => {
+                self.check_new_prefix(prefix, &ownership.organization).await?;
+                self.first_draft(&ownership, prefix, &change)?
+            }
             (Some(_), true) => {
                 return refused(format!(
                     "{prefix:?} is sealed already; `conclave sealed list` shows for whom"
@@ -150,14 +159,9 @@ impl Client {
         let generation = draft.generation(self.key(), &mut rand::random).map_err(invalid)?;
         let signed = Signed::try_sign(generation.clone(), self.secret_key(), &self.cluster())
             .map_err(ClientError::from)?;
-        let height =
-            match self.order_seals(&Operation::AddGeneration(Box::new(signed)), called).await? {
-                (height, Some(Reply::Done)) => height,
-                (_, Some(Reply::Denied(denial))) => return Err(GovernError::SealDenied(denial)),
-                (_, Some(_) | None) => {
-                    return Err(ClientError::unreadable("it does not fit the request").into());
-                }
-            };
+        let (height, reply) =
+            self.order_seals(&Operation::AddGeneration(Box::new(signed)), called).await?;
+        require_done(reply)?;
         let announced = self.until_announced(height, called).await;
         self.remember(&generation)?;
         announced?;
@@ -205,6 +209,26 @@ impl Client {
         Ok(Ownership { overview: *overview, seals: self.known_seals(), organization })
     }
 
+    /// Refuses the home of a node, and of another organization's client.
+    async fn check_home(&self, home: &Path, organization: &str) -> Result<(), ClientError> {
+        let whose = if let Ok(config) = ClientConfig::load(home) {
+            let Ok(key) = client_key::public(&config.key) else { return Ok(()) };
+            match self.entry_of(key).await?.filter(|it| it.organization != organization) {
+                Some(other) => format!("a client of {:?}", other.organization),
+                None => return Ok(()),
+            }
+        } else if home.join(node_config::FILE_NAME).exists() {
+            "a node, which needs no encryption key".to_owned()
+        } else {
+            return Ok(());
+        };
+        let why = format!(
+            "{} is the home of {whose}; give the key only to clients of {organization:?}",
+            home.display()
+        );
+        Err(ClientError::Invalid(why))
+    }
+
     /// The present key of this owner, or the next one. The ledger tells its number too, so the home needs no backup.
     fn own_recipient(
         &self,
@@ -226,6 +250,12 @@ impl Client {
         let key = EncryptionKey::of_owner(owner, &self.cluster(), number).ok_or_else(in_agent)?;
         let recipient = Recipient::new(organization.clone(), number, &key, self.key());
         Ok((Signed::try_sign(recipient, owner, &self.cluster())?, key))
+    }
+
+    async fn check_new_prefix(&self, prefix: &str, organization: &str) -> Result<(), GovernError> {
+        let (prefix, organization) = (prefix.to_owned(), organization.to_owned());
+        let check = Operation::CheckPrefix { prefix, organization };
+        require_done(self.read_seals(&check, Consistency::Linearizable, Instant::now()).await?)
     }
 
     fn first_draft(
@@ -250,7 +280,14 @@ impl Client {
         }
         let prefix = seal.prefix.as_bytes();
         let draft = |keyring: &Keyring| {
-            let found = keyring.secrets_to_write(prefix)?.zip(keyring.generation(&seal.prefix));
+            let newest = keyring.generation(&seal.prefix);
+            let is_successor =
+                newest.is_some_and(|it| it.value.recipients().all(|it| it.owner != self.key()));
+            let mut secrets = keyring.secrets_to_write(prefix);
+            if is_successor && let Err(SealError { cause: Cause::NoKey(why), .. }) = &mut secrets {
+                NEW_OWNER_LACKS_KEY.clone_into(why);
+            }
+            let found = secrets?.zip(newest);
             let (secrets, newest) = found.ok_or_else(|| Cause::Unproven.under(&seal.prefix))?;
             Ok(Draft::after(self.cluster(), &newest.value, secrets.to_vec()))
         };
@@ -289,6 +326,14 @@ impl Ownership {
 
 fn is_owner_in(overview: &Overview, key: ClientId, organization: &str) -> bool {
     overview.governance.is_owner_in(&overview.configuration.members, key, organization)
+}
+
+fn require_done(reply: Option<Reply>) -> Result<(), GovernError> {
+    match reply {
+        Some(Reply::Done) => Ok(()),
+        Some(Reply::Denied(denial)) => Err(GovernError::SealDenied(denial)),
+        Some(_) | None => Err(ClientError::unreadable("it does not fit the request").into()),
+    }
 }
 
 /// The error for what the cluster would deny.

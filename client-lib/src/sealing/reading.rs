@@ -49,7 +49,11 @@ impl Client {
         };
         let opening = self.open(key, stored).await?.ok_or_else(plain)?;
         let disclosure = Disclosure::new(proof, key.to_vec(), opening);
-        disclosure.verify(self.genesis(), &[]).map_err(ClientError::unreadable)?;
+        disclosure.proof.verify(self.genesis(), &[]).map_err(ClientError::unreadable)?;
+        let overwritten = "only the value that a request has left under a key can be disclosed, and this one has left another";
+        disclosure
+            .verify(self.genesis(), &[])
+            .map_err(|_| ClientError::Invalid(overwritten.into()))?;
         Ok(disclosure)
     }
 
@@ -82,7 +86,7 @@ impl Client {
         if !left.is_empty() {
             self.seal_state().reload_if_due();
         }
-        left.is_empty() || missing(&self.seal_state().keyring.read(), &left, false).is_none()
+        left.is_empty() || self.missing(&self.seal_state().keyring.read(), &left, false).is_none()
     }
 
     /// Decrypts the events of an update, however long the cluster is away. `None` if this client can no longer read.
@@ -118,10 +122,10 @@ impl Client {
 
     async fn fetch_to_read(&self, sealed: &[Stored], called: Instant) -> Result<(), ClientError> {
         self.seal_state().reload_if_due();
-        if missing(&self.seal_state().keyring.read(), sealed, false).is_none() {
+        if self.missing(&self.seal_state().keyring.read(), sealed, false).is_none() {
             return Ok(());
         }
-        let missing = |keyring: &Keyring, has_list| missing(keyring, sealed, has_list);
+        let missing = |keyring: &Keyring, has_list| self.missing(keyring, sealed, has_list);
         // The list has to be newer than the values, which may be newer than the call.
         let timeout = self.timeout().saturating_sub(called.elapsed());
         self.clone()
@@ -129,12 +133,15 @@ impl Client {
             .fetch(missing, self.seal_consistency(), Instant::now())
             .await
     }
-}
 
-/// The next read that may help to decrypt one of these values.
-fn missing(keyring: &Keyring, sealed: &[Stored], has_list: bool) -> Option<Operation> {
-    let mut reads = sealed.iter().filter_map(|(key, value)| keyring.missing_to_read(key, value));
-    reads.find(|read| !has_list || *read != Operation::ListSeals)
+    /// The next read that may help to decrypt one of these values.
+    fn missing(&self, keyring: &Keyring, sealed: &[Stored], has_list: bool) -> Option<Operation> {
+        let is_announced = self.announced_seals(|it| it.confirm(keyring.announcement()));
+        let mut reads = sealed
+            .iter()
+            .filter_map(|(key, value)| keyring.missing_to_read(key, value, is_announced));
+        reads.find(|read| !has_list || *read != Operation::ListSeals)
+    }
 }
 
 /// The events of an update that have envelopes. Other watches share them, so each is copied.

@@ -2,6 +2,7 @@
 
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::clients::sealing::{Keyring, SealError};
+use conclave_consensus::execution::governance::RecoveryPart;
 use conclave_consensus::execution::kv::{HasValues, KeyValue};
 use std::borrow::Cow;
 use std::time::Instant;
@@ -58,6 +59,17 @@ impl Client {
             Box::pin(self.seal_all(sealed.puts_mut(), called)).await?;
         }
         Ok(Cow::Owned(sealed))
+    }
+
+    /// Checks that no row of a recovery, which is sent as it is, has a plain value under a seal.
+    pub(crate) async fn check_rows(
+        &self,
+        part: &RecoveryPart,
+        called: Instant,
+    ) -> Result<(), ClientError> {
+        self.confirm_list(called).await?;
+        let keyring = self.seal_state().keyring.read();
+        Ok(part.rows.iter().try_for_each(|(key, value)| keyring.check_sealed(key, value))?)
     }
 
     /// Whether this key lies under a seal, as a write finds it now.

@@ -6,7 +6,7 @@
 use crate::client_key::{self, KeyAccess, Passphrase};
 use crate::error::ConfigError;
 use crate::files::create_private_directory;
-use conclave_consensus::execution::governance::seals::{Generation, Recipient};
+use conclave_consensus::execution::governance::seals::{FormerKey, Generation, Recipient};
 use conclave_crypto::encryption_key::EncryptionKey;
 use conclave_crypto::envelope::Secret;
 use conclave_crypto::{Digest, SecretKey};
@@ -83,9 +83,7 @@ impl EncryptionKeys {
             is_own.then(|| EncryptionKey::of_owner(&self.own, cluster, recipient.number)).flatten();
         let key = match (derived, self.files.get_mut(&recipient.number)) {
             (Some(derived), _) => Arc::new(derived),
-            (None, Some(KeyFile { path, content, .. })) => {
-                content.get_or_insert_with(|| read(path)).clone()?
-            }
+            (None, Some(file)) => file.key()?,
             (None, None) if is_own => return Err(IN_AGENT.to_owned()),
             (None, None) => return Ok(None),
         };
@@ -120,6 +118,15 @@ impl EncryptionKeys {
         Err(fault.unwrap_or_else(|| self.describe_lack(generation)))
     }
 
+    /// The last generation before this one that has a wrap for one of the home's key files. This may ask for a passphrase.
+    pub fn last_generation_before(&mut self, generation: &Generation) -> Option<u32> {
+        let is_own = |former: &&FormerKey| {
+            let key = self.files.get_mut(&former.number).and_then(|file| file.key().ok());
+            key.is_some_and(|key| former.names(key.public()))
+        };
+        generation.former_keys.iter().rfind(is_own).map(|former| former.generation)
+    }
+
     fn describe_lack(&self, generation: &Generation) -> String {
         let named = |it: &Recipient| format!("{} (key {})", it.organization, it.number);
         let recipients = Vec::from_iter(generation.recipients().map(named)).join(", ");
@@ -128,9 +135,16 @@ impl EncryptionKeys {
             Some(file) => format!("has {}, which is none of theirs", file.path.display()),
         };
         format!(
-            "it is sealed for {recipients}, and this home {has}; a recipient's owner gives its clients the key with \
-             `conclave sealed key --out HOME`"
+            "it is sealed for {recipients}, and this home {has}; if your organization is among them, its owner has to run \
+             `conclave sealed key --out HOME`, and otherwise {:?} has to add it",
+            generation.organization
         )
+    }
+}
+
+impl KeyFile {
+    fn key(&mut self) -> Result<Arc<EncryptionKey>, String> {
+        self.content.get_or_insert_with(|| read(&self.path)).clone()
     }
 }
 
@@ -144,9 +158,18 @@ pub fn write(
     passphrase: Option<&Passphrase>,
 ) -> Result<PathBuf, ConfigError> {
     let path = directory.join(format!("{FILE_PREFIX}{number}"));
-    if !client_key::public(&path).is_ok_and(|found| found == key.source().public()) {
-        create_private_directory(directory)?;
-        client_key::write_new(&path, key.source(), passphrase)?;
+    match client_key::public(&path) {
+        Ok(found) if found == key.source().public() => {}
+        Ok(_) => {
+            return Err(ConfigError::Option(format!(
+                "{} is a key of another organization or of an earlier cluster; move it away first",
+                path.display()
+            )));
+        }
+        Err(_) => {
+            create_private_directory(directory)?;
+            client_key::write_new(&path, key.source(), passphrase)?;
+        }
     }
     Ok(path)
 }

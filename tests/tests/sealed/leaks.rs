@@ -20,6 +20,7 @@ fn no_way_to_write_or_compare_shows_a_value_to_a_replica() {
         commands(&cluster);
         imports(&cluster);
         etcd_routes(&cluster);
+        recovery(&cluster);
         cluster.conclave(0, &["put", "open/1", PUBLIC]).succeeds();
         cluster.wait_settled(1);
         cluster.stop_all();
@@ -95,6 +96,11 @@ fn imports(cluster: &Cluster) {
     let export = cluster.conclave(1, &["get", "deals/b", "--prefix", "-w", "json"]).succeeds();
     assert_eq!(export.json()["entries"][29]["value"], SECRET);
     let file = save(cluster, "export.json", &export.stdout);
+    let plain = save(cluster, "plain.jsonl", &lines(1));
+    cluster
+        .conclave(0, &["import", &plain, "--prefix", "deals"])
+        .exits(3)
+        .says(&["lacks the last character"]);
     cluster.conclave(0, &["import", &file, "--prefix", "copy/"]).exits(3).says(&["was sealed"]);
     cluster.conclave(0, &["import", &file, "--prefix", "deals/copy/"]).succeeds();
 }
@@ -123,8 +129,20 @@ fn etcd_routes(cluster: &Cluster) {
         (other, "put", &put, "has no encryption key"),
     ] {
         let (status, body) = post(address, route, request);
-        assert!(status != 200 && body.contains(cause), "{status} {body}");
+        assert!(status == 400 && body.contains(cause), "{status} {body}");
     }
+}
+
+/// The prefix is sealed after the vote, which would have refused the file.
+fn recovery(cluster: &Cluster) {
+    let file =
+        save(cluster, "state.jsonl", &format!("{{\"key\":\"late/1\",\"value\":\"{SECRET}\"}}\n"));
+    let proposal = cluster.owner(0, &["propose", "recover", &file]).succeeds().stdout;
+    for owner in 1..cluster.nodes.len() - 1 {
+        cluster.owner(owner, &["approve", proposal.trim(), "--state", &file]).succeeds();
+    }
+    cluster.owner(0, &["sealed", "create", "late/"]).succeeds();
+    cluster.owner(1, &["recover", &file]).exits(3).says(&["not encrypted"]);
 }
 
 /// Whether any file below a directory has this text.

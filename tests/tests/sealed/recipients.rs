@@ -1,12 +1,13 @@
 //! Changes of recipients and keys, and the mistakes that people make with them.
 
-use conclave_client::Client;
+use conclave_client::sealing::Draft;
+use conclave_client::{Client, GovernError};
 use conclave_config::home::client_config::ClientHome;
 use conclave_tests::{Setup, http, wait};
 use serde_json::json;
 use std::fs;
 
-use super::{deals, gateway, hand_out, recipient, save, spawn, start};
+use super::{deals, gateway, hand_out, recipient, save, spawn, start, text};
 
 #[test]
 fn a_newcomer_reads_the_past_and_a_former_recipient_or_key_nothing_new() {
@@ -51,6 +52,60 @@ fn a_newcomer_reads_the_past_and_a_former_recipient_or_key_nothing_new() {
 }
 
 #[test]
+fn a_client_that_has_tried_in_vain_reads_as_soon_as_it_is_added() {
+    let cluster = start(Setup::raft());
+    cluster.conclave(0, &["put", "deals/1", "one"]).succeeds();
+    hand_out(&cluster, 2);
+    let (_gateway, address) = gateway(&cluster, 2);
+    // These are "deals/1" and "one".
+    let range = json!({"key": "ZGVhbHMvMQ=="}).to_string();
+    let is_read =
+        || http::post(address, "/v3/kv/range", &range).expect("a response").1.contains("\"b25l\"");
+    assert!(!is_read());
+    cluster.conclave(2, &["get", "deals/1"]).exits(3).says(&["\"acme\" has to add it"]);
+    cluster.owner(0, &["sealed", "add", "deals/", &recipient(&cluster, 2, &[])]).succeeds();
+    assert_eq!(deals(&cluster, 2), "one");
+    wait::until("the gateway to decrypt", || is_read().then_some(()).ok_or_else(String::new));
+
+    // A former recipient needs no generation but the newest one and its own last one.
+    cluster.owner(0, &["sealed", "remove", "deals/", "initech"]).succeeds();
+    cluster.owner(0, &["sealed", "remove", "deals/", "globex"]).succeeds();
+    cluster.conclave(0, &["put", "deals/2", "two"]).succeeds();
+    assert_eq!([1, 2].map(|it| deals(&cluster, it)), ["one (sealed)"; 2]);
+}
+
+#[test]
+fn the_doctor_names_a_prefix_that_a_replaced_key_still_reads() {
+    let cluster = start(Setup::raft());
+    let next = recipient(&cluster, 1, &["--next"]);
+    cluster.owner(1, &["sealed", "create", "own/"]).succeeds();
+    let until_it_says = |owner, words: &str| {
+        wait::until(words, || {
+            let report = cluster.owner(owner, &["doctor"]).stdout;
+            if report.contains(words) { Ok(()) } else { Err(report) }
+        });
+    };
+    (0..2).for_each(|owner| until_it_says(owner, "globex has replaced its key 1"));
+    cluster.owner(0, &["sealed", "add", "deals/", &next]).succeeds();
+    until_it_says(0, "Nothing is wrong");
+}
+
+#[test]
+fn a_generation_cannot_drop_the_earlier_secrets() {
+    let cluster = start(Setup::raft());
+    let home = ClientHome::load(cluster.nodes[0].home.join("owner")).expect("a home");
+    tokio::runtime::Runtime::new().expect("a runtime").block_on(async {
+        let (id, owner) =
+            (home.cluster, Client::connect(home).expect("a client").with_timeout(wait::DEADLINE));
+        owner.seals().await.expect("a reply");
+        let newest = owner.generation(b"deals/").await.expect("a reply").expect("a seal");
+        let denied = owner.apply_seal(&Draft::after(id, &newest, Vec::new())).await;
+        assert!(matches!(denied, Err(GovernError::SealDenied(_))), "{denied:?}");
+        owner.close().await;
+    });
+}
+
+#[test]
 fn each_mistake_gets_one_sentence_that_names_its_cause() {
     let cluster = start(Setup::raft());
     cluster.conclave(0, &["put", "open/1", "plain"]).succeeds();
@@ -62,7 +117,12 @@ fn each_mistake_gets_one_sentence_that_names_its_cause() {
         (0, &["create", "deals/"][..], 3, "sealed already"),
         (0, &["create", "deals/more/"], 4, "overlaps"),
         (0, &["create", "open/"], 4, "has keys"),
-        (0, &["create", ""], 3, "1 to 128 bytes"),
+        (0, &["create", "open/", "--dry-run"], 4, "has keys"),
+        (0, &["create", ""], 4, "1 to 128 bytes"),
+        (0, &["create", "pay"], 3, "--force"),
+        (0, &["create", "pay/*"], 3, "not a pattern"),
+        (0, &["key", "--out", &text(&cluster.client_home(1))], 3, "a client of \"globex\""),
+        (0, &["key", "--out", &text(&cluster.nodes[0].home)], 3, "a node"),
         (0, &["add", "deal/", &file], 3, "not a sealed prefix"),
         (0, &["add", "deals/", &cut], 3, "cut off"),
         (0, &["add", "deals/", &foreign], 3, "is of cluster"),

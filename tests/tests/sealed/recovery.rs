@@ -16,7 +16,7 @@ fn a_recovery_keeps_sealed_values_readable() {
     old.stop_all();
     let kept = tempfile::tempdir().expect("a directory");
     let [state, snapshot, exported, key] =
-        ["state", "snapshot", "exported", "key"].map(|it| text(&kept.path().join(it)));
+        ["state", "snapshot", "exported", "owner/key"].map(|it| text(&kept.path().join(it)));
     let node = |words: &[&str]| command::run(&binaries::conclave_node(), words).succeeds().stdout;
     let homes = [0, 1].map(|id| text(&old.nodes[id].home));
     assert!(node(&["recover", "--out", &state, &homes[0], &homes[1]]).contains("--continue"));
@@ -34,7 +34,10 @@ fn a_recovery_keeps_sealed_values_readable() {
         fs::read(&exported).expect("it was written"),
         fs::read(&state).expect("it was written")
     );
+    fs::create_dir(kept.path().join("owner")).expect("our own directory");
     fs::copy(old.nodes[0].home.join("owner/key"), &key).expect("the owner's key");
+    let handed_out = text(&kept.path().join("encryption-key.1"));
+    fs::copy(old.client_home(0).join("encryption-key.1"), &handed_out).expect("a client's key");
     drop(old);
 
     let new = Cluster::start_with(&Setup::raft());
@@ -44,6 +47,7 @@ fn a_recovery_keeps_sealed_values_readable() {
     new.owner(0, &["propose", "recover", &state]).exits(4).says(&["--continue"]);
     let create = ["sealed", "create", "deals/", &recipient(&new, 1, &[]), "--continue", &state];
     new.owner(0, &create).exits(3).says(&["--earlier-key"]);
+    new.owner(0, &[&create[..], &["--earlier-key", &handed_out, "--dry-run"]].concat()).succeeds();
     new.owner(0, &[&create[..], &["--earlier-key", &key]].concat()).succeeds();
     let proposal = new.owner(0, &["propose", "recover", &state]).succeeds().stdout;
     new.owner(1, &["approve", proposal.trim(), "--state", &state]).succeeds();
@@ -51,6 +55,13 @@ fn a_recovery_keeps_sealed_values_readable() {
     hand_out(&new, 1);
     new.conclave(1, &["put", "deals/3", "three"]).succeeds();
     assert_eq!(deals(&new, 1), "one two three");
+    drop(new);
+
+    let taken = Cluster::start_with(&Setup::raft());
+    taken
+        .owner(1, &["sealed", "create", "deals/", "--continue", &state, "--earlier-key", &key])
+        .succeeds();
+    taken.owner(0, &["propose", "recover", &state]).exits(4).says(&["belonged to \"acme\""]);
 }
 
 #[test]

@@ -18,12 +18,16 @@ _GENERATION: Shape = {
         "previous": "hash",
         "secrets": ["hash"],
         "wraps": [_WRAP],
+        "former_keys": [{"number": "u32", "digest": "hash", "generation": "u32"}],
         "signer": "key",
     },
     "signature": "signature",
 }
 OPERATION = OneOf(
-    AddGeneration=_GENERATION, ListSeals=None, ShowGeneration={"prefix": "text", "number": "u32"}
+    AddGeneration=_GENERATION,
+    ListSeals=None,
+    ShowGeneration={"prefix": "text", "number": "u32"},
+    CheckPrefix={"prefix": "text", "organization": "text"},
 )
 
 _SEAL: Shape = {

@@ -149,7 +149,7 @@ pub(in crate::cli) fn explain(error: GovernError) -> Failure {
     // Before the switch the replicas refuse an owner's connection, and so cannot tell it the reason.
     let version = ClusterVersion::GOVERNED;
     let message = format!(
-        "the cluster does not know this key: a client has to be added first, and an owner is known only once the \
+        "the cluster does not know this key: a client has to be added first, and an owner is known until it is replaced, and only once the \
          cluster has switched to version {version}, which waits until all replicas run and, in a cluster of an earlier \
          release, every operator has run `conclave-node consent {version}`"
     );

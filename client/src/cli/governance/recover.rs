@@ -163,6 +163,11 @@ async fn require_seals(
         let Generation { prefix, organization, secrets, .. } = &saved.generation.value;
         let (file, word) = (shell_word(path), shell_word(Path::new(prefix)));
         let why = match client.generation(prefix.as_bytes()).await? {
+            Some(now) if now.organization != *organization => format!(
+                "belonged to {organization:?}, but here {:?} has sealed it and chooses its recipients; if that is agreed, remove its line \
+                 \"seal\" from the file",
+                now.organization
+            ),
             Some(now) if now.secrets.starts_with(secrets) => continue,
             Some(_) => "was sealed here without its earlier secrets, so nobody could read its values; remove its lines from the file, or begin with another new cluster".to_owned(),
             None => format!(

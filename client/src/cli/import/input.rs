@@ -220,6 +220,16 @@ fn admit(
             the field \"sealed\"";
         return Err(RecordError::new(found.record.line, reason));
     }
+    let with_slash = [prefix, b"/"].concat();
+    let meant =
+        seals.over(&with_slash).filter(|_| found.is_data && !is_sealed && !prefix.is_empty());
+    if let Some(seal) = meant {
+        let reason = format!(
+            "--prefix lacks the last character of the sealed prefix {:?}, so every organization could read this value",
+            seal.prefix
+        );
+        return Err(RecordError::new(found.record.line, reason));
+    }
     found.is_sealed = is_sealed;
     let record = &found.record;
     for (what, bytes, limit) in [

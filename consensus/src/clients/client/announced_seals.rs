@@ -47,6 +47,12 @@ impl AnnouncedSeals {
         self.lists.iter().filter(|(changed, _)| *changed >= height).count() >= needed
     }
 
+    /// Whether a quorum has announced any lists.
+    #[must_use]
+    pub fn are_of_a_quorum(&self) -> bool {
+        self.lists.len() >= self.sizes.quorum()
+    }
+
     fn sharing(&self, (_, digest): (Sequence, Digest)) -> usize {
         self.lists.iter().filter(|(_, announced)| *announced == digest).count()
     }

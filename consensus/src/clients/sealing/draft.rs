@@ -3,7 +3,9 @@
 use super::Entropy;
 use crate::common::types::ClientId;
 use crate::execution::governance::extended::Denial;
-use crate::execution::governance::seals::{Generation, Recipient, Seals, Wrap};
+use crate::execution::governance::seals::{
+    FORMER_KEYS_MAX, FormerKey, Generation, Recipient, Seals, Wrap,
+};
 use conclave_crypto::digest::{Digest, digest};
 use conclave_crypto::encryption_key;
 use conclave_crypto::envelope::Secret;
@@ -20,6 +22,8 @@ pub struct Draft {
     number: u32,
     previous: Digest,
     recipients: BTreeMap<String, Signed<Recipient>>,
+    /// The keys of all generations so far.
+    keys: Vec<FormerKey>,
     /// The secrets so far.
     secrets: Vec<Secret>,
 }
@@ -30,14 +34,25 @@ impl Draft {
     pub fn first(cluster: Digest, prefix: &str, organization: &str, secrets: Vec<Secret>) -> Self {
         let (prefix, organization) = (prefix.to_owned(), organization.to_owned());
         let (number, previous, recipients) = (1, Digest::ZERO, BTreeMap::new());
-        Self { cluster, prefix, organization, number, previous, recipients, secrets }
+        Self {
+            cluster,
+            prefix,
+            organization,
+            number,
+            previous,
+            recipients,
+            keys: Vec::new(),
+            secrets,
+        }
     }
 
     /// The successor of a generation that has these secrets, with the same recipients.
     #[must_use]
     pub fn after(cluster: Digest, generation: &Generation, secrets: Vec<Secret>) -> Self {
         let named = |it: &Wrap| (it.recipient.value.organization.clone(), it.recipient.clone());
+        let present = generation.recipients().map(|it| FormerKey::of(it, generation.number));
         Self {
+            keys: generation.former_keys.iter().cloned().chain(present).collect(),
             number: generation.number.saturating_add(1),
             previous: generation.fingerprint(),
             recipients: generation.wraps.iter().map(named).collect(),
@@ -107,6 +122,7 @@ impl Draft {
             previous: self.previous,
             secrets: secrets.iter().map(Secret::id).collect(),
             wraps: Vec::new(),
+            former_keys: self.former_keys(),
             signer,
         };
         let context = generation.context(&self.cluster);
@@ -116,5 +132,12 @@ impl Draft {
             generation.wraps.push(Wrap { recipient: recipient.clone(), secrets });
         }
         generation.check_form().map(|()| generation)
+    }
+
+    fn former_keys(&self) -> Vec<FormerKey> {
+        let present = Vec::from_iter(self.recipients().map(|it| FormerKey::of(it, 0).digest));
+        let mut former = self.keys.clone();
+        former.retain(|it| !present.contains(&it.digest));
+        former.split_off(former.len().saturating_sub(FORMER_KEYS_MAX))
     }
 }

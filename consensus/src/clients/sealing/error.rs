@@ -25,7 +25,9 @@ pub enum Cause {
     )]
     AlreadySealed,
     /// The value to write is not an envelope, and the client was told not to encrypt.
-    #[error("the value is not encrypted")]
+    #[error(
+        "a value is not encrypted, so nothing was sent; write it with `conclave put` or `import`, which encrypt it"
+    )]
     Plain,
     /// The envelope would exceed the limit on values.
     #[error("the value would have {bytes} bytes once sealed, and at most {limit} are allowed")]

@@ -35,7 +35,7 @@ struct Chain {
     newest: Arc<Signed<Generation>>,
     /// Their fingerprints, and that of the one below them.
     fingerprints: Vec<Digest>,
-    /// The secrets of the newest one among them that the client could unwrap.
+    /// The secrets of the newest generation, or of the last one in which the client was a recipient.
     secrets: Vec<Secret>,
     /// Why the client cannot unwrap the newest generation.
     no_key: Option<String>,
@@ -120,33 +120,36 @@ impl Keyring {
     pub fn missing_to_write(&self, key: &[u8]) -> Option<Operation> {
         let seal = self.list.over(key)?;
         let trusted = self.trusted.get(&seal.prefix)?;
-        let linked = if trusted.signer == seal.signer {
-            trusted.generation.saturating_add(1)
+        // No generation in between makes up for another signer.
+        let oldest = if trusted.signer == seal.signer {
+            trusted.generation.saturating_add(1).min(seal.generation)
         } else {
-            u32::MAX
+            seal.generation
         };
-        self.next_read(seal, linked.min(seal.generation))
+        self.next_read(seal, oldest)
     }
 
-    /// The read that may help to decrypt this value. If it is the list, and that is current, none does.
+    /// The read that may help to decrypt this value. If it is the list, and that was just read, none does. `is_announced` says
+    /// whether a quorum announces the list.
     #[must_use]
-    pub fn missing_to_read(&self, key: &[u8], value: &[u8]) -> Option<Operation> {
+    pub fn missing_to_read(
+        &self,
+        key: &[u8],
+        value: &[u8],
+        is_announced: bool,
+    ) -> Option<Operation> {
         let id = Envelope::parse(value)?.secret;
         let Some(seal) = self.list.over(key) else { return Some(Operation::ListSeals) };
         let Some(chain) = self.chains.get(&seal.prefix) else {
             return self.next_read(seal, seal.generation);
         };
-        if chain.secret(id).is_some() {
-            return None;
-        }
-        // A former recipient still has its wrap in an earlier generation, if that had the secret already.
-        match chain.newest.value.secrets.iter().rev().position(|it| *it == id) {
-            Some(age) => self.next_read(seal, seal.generation.saturating_sub(age as u32)),
-            None => Some(Operation::ListSeals),
-        }
+        // A later generation may have made this client a recipient. Announcements wait for a sync, so a value can overtake them.
+        let is_outdated = !is_announced || !chain.newest.value.secrets.contains(&id);
+        (chain.secret(id).is_none() && is_outdated).then_some(Operation::ListSeals)
     }
 
-    /// Takes a generation that was missing, with its secrets or the reason why the client cannot unwrap them.
+    /// Takes a generation that was missing, with its secrets or the reason why the client cannot unwrap them. Only the newest
+    /// generation's count.
     ///
     /// # Errors
     /// If it is not the generation that the list or its successor names, or lacks its signature.
@@ -165,9 +168,6 @@ impl Keyring {
                 return Err(unproven);
             }
             chain.fingerprints.push(previous);
-            if chain.secrets.is_empty() {
-                chain.secrets = secrets.unwrap_or_default();
-            }
         } else {
             let is_signed = is_signed_by(&signed, &seal.signer, &self.cluster)
                 || mistake!("generation-signature-unchecked");
@@ -187,6 +187,13 @@ impl Keyring {
             self.trusted.insert(seal.prefix.clone(), seal.clone());
         }
         Ok(())
+    }
+
+    /// Takes the secrets that a client had when it was still a recipient of this prefix. It only reads with them.
+    pub fn learn_former_secrets(&mut self, prefix: &str, secrets: Vec<Secret>) {
+        if let Some(chain) = self.chains.get_mut(prefix).filter(|it| it.no_key.is_some()) {
+            chain.secrets = secrets;
+        }
     }
 
     /// The newest generation of a prefix, if it was read.

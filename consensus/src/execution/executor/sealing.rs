@@ -47,11 +47,18 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         state: &dyn TableReader,
         read: &Operation,
     ) -> Result<Reply, StorageError> {
-        let Operation::ShowGeneration { prefix, number } = read else {
-            return Ok(Reply::Seals(self.registry.seals().clone()));
-        };
-        let found = Generation::load(state, prefix, *number)?.map(Box::new);
-        Ok(found.map_or(Reply::Denied(Denial::UnknownGeneration), Reply::Generation))
+        Ok(match read {
+            Operation::ListSeals => Reply::Seals(self.registry.seals().clone()),
+            Operation::ShowGeneration { prefix, number } => {
+                let found = Generation::load(state, prefix, *number)?.map(Box::new);
+                found.map_or(Reply::Denied(Denial::UnknownGeneration), Reply::Generation)
+            }
+            Operation::CheckPrefix { prefix, organization } => {
+                let checked = self.registry.check_new_prefix(state, prefix, organization)?;
+                checked.map_or_else(Reply::Denied, |()| Reply::Done)
+            }
+            Operation::AddGeneration(_) => Reply::Denied(Denial::Malformed),
+        })
     }
 
     /// A block that changes the seals is synced, because the replica announces the change at once, and its owner relies on that.

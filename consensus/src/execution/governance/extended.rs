@@ -26,6 +26,13 @@ pub enum Operation {
         /// Its number.
         number: u32,
     },
+    /// Asks whether an organization could seal a prefix now. The reply is that which its first generation would get.
+    CheckPrefix {
+        /// The prefix.
+        prefix: String,
+        /// The organization.
+        organization: String,
+    },
 }
 
 /// The result of an [`Operation`].
@@ -148,6 +155,9 @@ impl fmt::Display for Operation {
             Self::ListSeals => write!(out, "list the sealed prefixes"),
             Self::ShowGeneration { prefix, number } => {
                 write!(out, "show generation {number} of {prefix:?}")
+            }
+            Self::CheckPrefix { prefix, organization } => {
+                write!(out, "check whether {organization:?} can seal {prefix:?}")
             }
         }
     }

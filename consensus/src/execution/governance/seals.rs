@@ -30,6 +30,8 @@ pub const RECIPIENTS_MAX: usize = 32;
 pub const GENERATIONS_MAX: u32 = 256;
 /// The most secrets of a generation, with those of earlier clusters, so that it fits into a request.
 pub const SECRETS_MAX: usize = 1024;
+/// The most former keys that a generation lists.
+pub const FORMER_KEYS_MAX: usize = 1024;
 /// The most by which a key's number exceeds its predecessor's. Otherwise the thief of an owner's key could take the highest one.
 pub const KEY_NUMBER_STEP_MAX: u32 = 1000;
 
@@ -69,6 +71,8 @@ pub struct Generation {
     pub secrets: Vec<Digest>,
     /// The recipients in the order of their names.
     pub wraps: Vec<Wrap>,
+    /// The keys of earlier generations that this one lacks, in the order in which they left.
+    pub former_keys: Vec<FormerKey>,
     /// The owner that signs.
     pub signer: ClientId,
 }
@@ -82,6 +86,18 @@ pub struct Wrap {
     /// The ciphertext.
     #[serde(with = "serde_bytes")]
     pub secrets: Vec<u8>,
+}
+
+/// A key that was removed or replaced. Its holder finds the secrets of its time with one read, however many generations there are.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct FormerKey {
+    /// The key's number.
+    pub number: u32,
+    /// The digest of the public key.
+    pub digest: Digest,
+    /// The last generation that has a wrap for it.
+    pub generation: u32,
 }
 
 /// The sealed prefixes of a cluster.
@@ -134,6 +150,24 @@ impl Recipient {
     }
 }
 
+impl FormerKey {
+    /// The entry for a recipient whose last generation has this number.
+    #[must_use]
+    pub fn of(recipient: &Recipient, generation: u32) -> Self {
+        Self { number: recipient.number, digest: Self::digest_of(&recipient.key), generation }
+    }
+
+    /// Whether it names this public key.
+    #[must_use]
+    pub fn names(&self, key: &[u8]) -> bool {
+        self.digest == Self::digest_of(key)
+    }
+
+    fn digest_of(key: &[u8]) -> Digest {
+        digest("former-key", &[key])
+    }
+}
+
 impl Signable for Recipient {
     const KIND: u8 = kind::RECIPIENT;
     fn epoch(&self) -> u64 {
@@ -169,10 +203,6 @@ impl Generation {
     /// # Errors
     /// The limit that it exceeds, or [`Denial::Malformed`].
     pub fn check_form(&self) -> Result<(), Denial> {
-        let prefix = &self.prefix;
-        if !(1..=PREFIX_BYTES_MAX).contains(&prefix.len()) || prefix.contains(char::is_control) {
-            return Err(Denial::InvalidPrefix);
-        }
         if self.number > GENERATIONS_MAX || self.secrets.len() > SECRETS_MAX {
             return Err(Denial::TooManyGenerations);
         }
@@ -181,6 +211,7 @@ impl Generation {
         }
         let names = || self.recipients().map(|recipient| &recipient.organization);
         let is_whole = !self.secrets.is_empty()
+            && self.former_keys.len() <= FORMER_KEYS_MAX
             && names().is_sorted_by(|one, next| one < next)
             && names().any(|name| *name == self.organization)
             && self.wraps.iter().all(|it| it.secrets.len() == wrap_bytes(self.secrets.len()));
@@ -288,6 +319,12 @@ impl Seals {
     #[must_use]
     pub fn newest_key(&self, organization: &str) -> Option<&NewestKey> {
         self.keys.iter().find(|key| key.organization == organization)
+    }
+
+    /// Whether some prefix has a later key of this recipient's organization.
+    #[must_use]
+    pub fn has_replaced(&self, recipient: &Recipient) -> bool {
+        self.newest_key(&recipient.organization).is_some_and(|it| it.number > recipient.number)
     }
 
     /// Checks a recipient that a generation is to gain. `is_owner` tells whether a key is an owner in an organization.

@@ -6,7 +6,7 @@ use crate::common::types::{ClientId, Sequence, Timestamp};
 use crate::common::wire;
 use crate::execution::governance::extended::{Denial, Reply};
 use crate::execution::governance::seals::{
-    Generation, OWN_SEALS_MAX, SEALS_MAX, Seal, Seals, is_signed_by,
+    Generation, OWN_SEALS_MAX, PREFIX_BYTES_MAX, SEALS_MAX, Seal, Seals, is_signed_by,
 };
 use crate::execution::kv::{Revisions, prefix_end};
 use crate::execution::state_machine::StateView;
@@ -41,14 +41,15 @@ impl Registry {
         if let Err(denial) = self.check_place(sender, signed, cluster) {
             return Ok(Reply::Denied(denial));
         }
-        let before = match self.seals.get(&generation.prefix) {
-            Some(seal) => Generation::load(&*view, &seal.prefix, seal.generation)?,
-            None if has_keys(&*view, generation.prefix.as_bytes())? => {
-                return Ok(Reply::Denied(Denial::PrefixHasKeys));
-            }
-            None => None,
+        let fits = match self.seals.get(&generation.prefix) {
+            Some(seal) => Ok(Generation::load(&*view, &seal.prefix, seal.generation)?),
+            None => self
+                .check_new_prefix(&*view, &generation.prefix, &generation.organization)?
+                .map(|()| None),
         };
-        if let Err(denial) = self.check_recipients(generation, before, cluster) {
+        if let Err(denial) =
+            fits.and_then(|before| self.check_successor(generation, before, cluster))
+        {
             return Ok(Reply::Denied(denial));
         }
         reached!("a prefix gets a generation");
@@ -61,6 +62,19 @@ impl Registry {
         // An open proposal may ask for an application under this prefix.
         self.update(view, now, |update| update.void_misfits());
         Ok(Reply::Done)
+    }
+
+    /// Checks that an organization can seal this prefix now.
+    pub(crate) fn check_new_prefix(
+        &self,
+        state: &dyn TableReader,
+        prefix: &str,
+        organization: &str,
+    ) -> Result<Result<(), Denial>, StorageError> {
+        Ok(match self.check_prefix_is_free(prefix, organization) {
+            Ok(()) if has_keys(state, prefix.as_bytes())? => Err(Denial::PrefixHasKeys),
+            checked => checked,
+        })
     }
 
     /// Checks that the sender is authorized to add this generation now.
@@ -87,24 +101,24 @@ impl Registry {
         if (generation.number, generation.previous) != (newest + 1, fingerprint) {
             return Err(Denial::OutOfOrder(newest));
         }
-        if seal.is_some() { Ok(()) } else { self.check_new_prefix(generation) }
+        Ok(())
     }
 
-    fn check_new_prefix(
-        &self,
-        Generation { prefix, organization, .. }: &Generation,
-    ) -> Result<(), Denial> {
+    fn check_prefix_is_free(&self, prefix: &str, organization: &str) -> Result<(), Denial> {
+        if !(1..=PREFIX_BYTES_MAX).contains(&prefix.len()) || prefix.contains(char::is_control) {
+            return Err(Denial::InvalidPrefix);
+        }
         let own = self.governance().and_then(|state| state.organizations.get(organization));
         if !own.is_some_and(|own| own.covers(prefix.as_bytes())) {
-            return Err(Denial::ForeignPrefix(organization.clone()));
+            return Err(Denial::ForeignPrefix(organization.to_owned()));
         }
         let sealed = self.seals.prefixes.iter().filter(|_| !mistake!("seals-overlap"));
         let applications = self.deployments.0.values().map(|it| &it.prefix);
-        let overlaps = |it: &&String| prefix.starts_with(*it) || it.starts_with(prefix);
+        let overlaps = |it: &&String| prefix.starts_with(it.as_str()) || it.starts_with(prefix);
         if let Some(other) = sealed.map(|it| &it.prefix).chain(applications).find(overlaps) {
             return Err(Denial::Overlaps(other.clone()));
         }
-        let is_own = |seal: &&Seal| seal.organization == *organization;
+        let is_own = |seal: &&Seal| seal.organization == organization;
         let all = &self.seals.prefixes;
         if all.len() >= SEALS_MAX || all.iter().filter(is_own).count() >= OWN_SEALS_MAX {
             return Err(Denial::TooManySeals);
@@ -112,13 +126,17 @@ impl Registry {
         Ok(())
     }
 
-    /// A recipient of the generation before may stay, even if its owner or its key was replaced since.
-    fn check_recipients(
+    /// A generation keeps all secrets and adds one. A recipient may stay, even if its owner or its key was replaced since.
+    fn check_successor(
         &self,
         generation: &Generation,
         before: Option<Signed<Generation>>,
         cluster: &Digest,
     ) -> Result<(), Denial> {
+        let earlier = generation.secrets.split_last().map(|(_, earlier)| earlier);
+        if before.as_ref().is_some_and(|it| earlier != Some(&it.value.secrets)) {
+            return Err(Denial::Malformed);
+        }
         let kept = before.map(|it| it.value.wraps).unwrap_or_default();
         let recipients = generation.wraps.iter().map(|wrap| &wrap.recipient);
         recipients.filter(|new| kept.iter().all(|it| it.recipient != **new)).try_for_each(|new| {

@@ -10,7 +10,7 @@ use serde_json::{Map, Value, json};
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt as _;
 
-use crate::cli::common::{Common, closing, print_aside};
+use crate::cli::common::{Common, closing, print_aside, sealed_values};
 use crate::cli::output::{Failure, Format, Table, json_line, note};
 use holding::Holding;
 
@@ -67,7 +67,9 @@ async fn listen(common: &Common, name: &[u8]) -> Result<ExitCode, Failure> {
             let text =
                 if let Some(Entry { key, value, create_revision, .. }) = leaders.next().await? {
                     had_leader = true;
-                    describe(common, &key, Some(&value), create_revision)
+                    let proposal =
+                        sealed_values::visible(&value, client.protection(&key, &value, None));
+                    describe(common, &key, Some(proposal), create_revision)
                 } else {
                     note("the election has no leader");
                     // The plain output is that of etcdctl, which has no line for this.

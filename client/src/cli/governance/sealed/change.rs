@@ -17,7 +17,7 @@ use crate::cli::common::{Common, read_file, run_blocking};
 use crate::cli::governance::state_file::StateFile;
 use crate::cli::governance::{ask, prefixes};
 use crate::cli::import::decode;
-use crate::cli::output::{Failure, Format, Table, print, print_json, printable, warn};
+use crate::cli::output::{Failure, Format, Table, print, print_json, printable};
 
 #[derive(Debug, Args)]
 pub(super) struct Create {
@@ -29,9 +29,12 @@ pub(super) struct Create {
     /// Keeps the values readable that this state file of an earlier cluster has under the prefix
     #[arg(long = "continue", value_name = "FILE")]
     state: Option<PathBuf>,
-    /// Your owner's key file of that cluster, if this home has another key
+    /// Your owner's key file of that cluster, if this home has another key, or a client's encryption-key.N
     #[arg(long, value_name = "FILE", requires = "state")]
     earlier_key: Option<PathBuf>,
+    /// Seals the prefix although it ends within a word, or looks like a pattern
+    #[arg(long)]
+    force: bool,
 }
 
 #[derive(Debug, Args)]
@@ -63,7 +66,13 @@ struct Target {
 impl Create {
     pub(super) async fn run(self, client: &Client, common: &Common) -> Result<(), Failure> {
         let recipients = read_recipients(client, &self.files).await?;
-        prefixes::oddity(self.target.prefix.as_bytes()).iter().for_each(|warning| warn(warning));
+        if let Some(doubt) =
+            doubt(&self.target.prefix).filter(|_| !self.force && self.state.is_none())
+        {
+            return Err(Failure::invalid(format!(
+                "{doubt}; a seal cannot be undone, so give --force if you mean it"
+            )));
+        }
         let change = match &self.state {
             Some(state) => {
                 SealChange::Continue(self.earlier_secrets(state, common).await?, recipients)
@@ -81,18 +90,21 @@ impl Create {
             let saved = StateFile::open(&state)?.find_seal(&prefix)?.ok_or_else(|| {
                 Failure::invalid(format!("{} has no sealed prefix {prefix:?}; its first lines name those that it has", state.display()))
             })?;
-            let earlier_key = earlier_key.map(|file| client_key::read(&file, &KeyAccess::default()));
-            let key = earlier_key.transpose()?.unwrap_or_else(|| home.key.share());
+            let key = earlier_key.as_ref().map(|file| client_key::read(file, &KeyAccess::default()));
+            let key = key.transpose()?.unwrap_or_else(|| home.key.share());
+            // An owner keeps the encryption keys of its predecessors beside its own key.
+            let beside = earlier_key.map(|file| Path::new(".").join(file).with_file_name(""));
+            let directories = Vec::from_iter(home.config.directories().into_iter().chain(beside.as_deref()));
             let (generation, own) = (&saved.generation.value, key.public());
-            let mut keys = EncryptionKeys::new(&home.config.directories(), key);
+            let mut keys = EncryptionKeys::new(&directories, key);
             keys.refresh();
             keys.unwrap(generation, &saved.cluster).map_err(|why| {
                 if generation.recipients().any(|it| it.owner == own) {
                     return Failure::invalid(format!("{prefix:?}: {why}"));
                 }
                 Failure::invalid(format!(
-                    "this key was not the owner of a recipient of {prefix:?}; give your owner's key file of the earlier cluster \
-                     with --earlier-key"
+                    "this key could not read {prefix:?}; give --earlier-key the key file of the owner that made your recipient file in \
+                     the earlier cluster, or the newest encryption-key.N of a client there"
                 ))
             })
         })
@@ -138,6 +150,15 @@ impl Target {
                 .as_bytes(),
         )
     }
+}
+
+/// The reason to think that a prefix was mistyped.
+fn doubt(prefix: &str) -> Option<String> {
+    prefixes::oddity(prefix.as_bytes()).or_else(|| {
+        prefix.ends_with(char::is_alphanumeric).then(|| {
+            format!("{prefix:?} does not end with a separator such as \"/\", so it would also cover {:?}", format!("{prefix}2"))
+        })
+    })
 }
 
 fn print_draft(draft: &Draft, format: Format) -> Result<(), Failure> {

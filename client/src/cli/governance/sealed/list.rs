@@ -1,7 +1,7 @@
 //! `conclave sealed list`, and the form in which all these commands show recipients.
 
 use conclave_client_lib::client::Client;
-use conclave_client_lib::sealing::{Generation, Recipient, Seals};
+use conclave_client_lib::sealing::{Generation, Recipient};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::{Value, json};
 
@@ -18,7 +18,7 @@ pub(super) async fn run(client: &Client, common: &Common) -> Result<(), Failure>
         let entry = |generation: &Generation| {
             let mut json = generation_json(generation);
             for (index, recipient) in generation.recipients().enumerate() {
-                json["recipients"][index]["replaced"] = is_replaced(recipient, &seals).into();
+                json["recipients"][index]["replaced"] = seals.has_replaced(recipient).into();
             }
             json
         };
@@ -26,7 +26,7 @@ pub(super) async fn run(client: &Client, common: &Common) -> Result<(), Failure>
     }
     let mut table = Table::new(&["prefix", "sealed by", "recipients", "generation", "fingerprint"]);
     for generation in generations {
-        let marked = |it| named(it) + if is_replaced(it, &seals) { " (replaced)" } else { "" };
+        let marked = |it| named(it) + if seals.has_replaced(it) { " (replaced)" } else { "" };
         table.row([
             format!("\"{}\"", generation.prefix),
             generation.organization.clone(),
@@ -55,9 +55,4 @@ pub(super) fn generation_json(generation: &Generation) -> Value {
         "generation": generation.number,
         "fingerprint": generation.fingerprint(),
     })
-}
-
-/// Whether another prefix has a later key of this organization.
-fn is_replaced(recipient: &Recipient, seals: &Seals) -> bool {
-    seals.newest_key(&recipient.organization).is_some_and(|it| it.number > recipient.number)
 }

@@ -6,7 +6,7 @@ mod list;
 use clap::{Args, Subcommand};
 use conclave_client_lib::client::Client;
 use conclave_config::client_key::Passphrase;
-use conclave_config::home::{encryption_keys, recipient_file};
+use conclave_config::home::{encryption_keys, recipient_file, seals_file};
 use conclave_config::{ExitCode, shell_word};
 use conclave_crypto::Digest;
 use serde_json::json;
@@ -115,7 +115,9 @@ async fn hand_out(
     }
     let files = Vec::from_iter(files.iter().map(|it| shell_word(it))).join(" and ");
     note(&format!(
-        "whoever has {files} reads all that is sealed for your organization; keep it as secret as a client's key"
+        "whoever has {files} reads all that is sealed for your organization; keep it as secret as a client's key. Beside it, \
+         {} has the recipients that this owner trusts",
+        seals_file::FILE_NAME
     ));
     Ok(())
 }
