@@ -87,9 +87,9 @@ fn a_receipt_shows_the_whole_read_and_survives_javascript() {
         let client = |line: &str| run(&cluster, home, line).succeeds();
         // The second command inherits the session of the first, and salts its numbers.
         (0..2).for_each(|_| drop(client("put shop/debt 100")));
-        client("receipt get shop/debt --out FILE");
+        client("receipt get shop/debt --out FILE --receipt-version 3");
         assert!(!survives());
-        client("receipt get shop/debt --out FILE --receipt-version 4");
+        client("receipt get shop/debt --out FILE");
         assert_eq!(receipt(&cluster)["format"], "conclave receipt, version 4");
         assert_eq!(receipt(&cluster).get("checkpoint").is_some(), home == "shop");
         assert!(survives());
