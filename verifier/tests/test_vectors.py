@@ -43,6 +43,12 @@ class Vectors(Case):
                 verdict = self.verdict("receipt", DISCLOSURES / name, DISCLOSURES / "genesis.toml")
                 self.assert_same_facts(verdict, expected)
 
+    def test_only_the_last_change_of_a_request_can_be_disclosed(self) -> None:
+        vectors = DISCLOSURES / "undone"
+        for name in ("last", "overwritten", "deleted"):
+            verdict = self.verdict("receipt", vectors / f"{name}.json", vectors / "genesis.toml")
+            self.assertEqual(verdict["proven"], name == "last", name)
+
     def test_each_token_gets_its_verdict(self) -> None:
         for line, expected in load(TOKENS / "expected.json").items():
             file, *words = line.split()

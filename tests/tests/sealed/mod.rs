@@ -1,5 +1,6 @@
 //! Sealed prefixes, as owners, recipients and everybody else meet them.
 
+mod disclosures;
 mod leaks;
 mod recipients;
 mod recovery;
