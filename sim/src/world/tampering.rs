@@ -33,7 +33,8 @@ pub(super) struct Tamperer {
     splices: Splices,
     /// Their values of the types that hashes or signatures protect.
     values: BTreeSet<Vec<u8>>,
-    claims: BTreeMap<(&'static str, Vec<u8>), Vec<u8>>,
+    /// All that they say of each subject.
+    claims: BTreeMap<(&'static str, Vec<u8>), BTreeSet<Vec<u8>>>,
 }
 
 /// A [`Receipt`] as the splicer can change it.
@@ -141,7 +142,9 @@ impl Tamperer {
         verify: impl Fn(T) -> Option<Vec<Claim>>,
     ) -> Result<(), String> {
         let Some(claims) = verify(truth.clone()) else { return Ok(()) };
-        self.claims.extend(claims.into_iter().map(|it| (it.subject, it.content)));
+        for Claim { subject, content } in claims {
+            self.claims.entry(subject).or_default().insert(content);
+        }
         self.values.extend(protected(&Structure::of(truth)).map(|(_, value)| value.to_vec()));
         for lie in self.splices.lies(None, truth) {
             reached!("a spliced proof is offered to a verifier");
@@ -157,8 +160,9 @@ impl Tamperer {
         if let Some((kind, _)) = protected(lie).find(|(_, value)| !self.values.contains(*value)) {
             return Err(format!("it has a false {kind}"));
         }
-        let is_false =
-            |it: &&Claim| self.claims.get(&it.subject).is_some_and(|known| *known != it.content);
+        let is_false = |it: &&Claim| {
+            self.claims.get(&it.subject).is_some_and(|known| !known.contains(&it.content))
+        };
         if let Some(Claim { subject: (name, _), .. }) = claims.iter().find(is_false) {
             return Err(format!("it differs from the true one in {name}"));
         }
@@ -184,13 +188,18 @@ impl Parts {
         Receipt { request, result, path, header, attestations, epochs }
     }
 
-    /// A visit always takes the same request of a block.
+    /// A visit always takes the same request of a block. But two blocks of repeated requests can have one root, and then each
+    /// has the request that was taken from the other.
     fn claims(&self, signed: &BlockHeader, is_attested: bool, roles: &Roles) -> Vec<Claim> {
         let (header, Entry { request, result, path, .. }) = (&self.header, &self.entry);
         let attesters = acknowledged::attesters(header, &self.attestations, roles);
         let suffice = !is_attested || attesters > roles.epochs.f(header.epoch);
         let claims = [
-            claim("the request, its result or its path", header, &(request, result, path)),
+            claim(
+                "the request, its result or its path",
+                &header.results_root,
+                &(request, result, path),
+            ),
             claim("the number of attestations", &(), &suffice),
         ];
         claims.into_iter().chain(link_claims(signed, &self.epochs)).collect()
