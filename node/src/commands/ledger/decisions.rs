@@ -71,7 +71,8 @@ impl Decisions {
         self.requests = governed.collect();
         let sealed = each.filter_map(|(request, result)| {
             let (operation, reply) = governance::executed_extended(request, result)?;
-            (reply == extended::Reply::Done).then(|| (request.key().client, operation.to_string()))
+            let counts = !operation.is_read() && reply == extended::Reply::Done;
+            counts.then(|| (request.key().client, operation.to_string()))
         });
         self.seals = sealed.collect();
         if !self.requests.is_empty() || !self.seals.is_empty() || block.batch.change.is_some() {
