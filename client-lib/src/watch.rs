@@ -71,12 +71,12 @@ pub struct WatchStream {
     /// The bytes that were read since the driver was last told.
     read_bytes: u64,
     /// The task that reads what the next update needs to be decrypted. Later updates wait for it.
-    opening: Option<Opening>,
+    decrypting: Option<Decrypting>,
 }
 
 /// A task that ends with its stream.
 #[derive(Debug)]
-struct Opening(JoinHandle<Option<Update>>);
+struct Decrypting(JoinHandle<Option<Update>>);
 
 impl Client {
     /// Begins a watch. All watches of a client share its connections, and a thousand cost the replicas as much as one.
@@ -125,7 +125,7 @@ impl Client {
         let client = self.clone();
         let start_barrier = move || drop(tokio::spawn(client.clone().check_watches()));
         control.tell(WatchCommand::Open(stream, sender, Box::new(start_barrier)));
-        (control.clone(), WatchStream { control, updates, read_bytes: 0, opening: None })
+        (control.clone(), WatchStream { control, updates, read_bytes: 0, decrypting: None })
     }
 
     /// Takes a barrier for the driver, which needs one to tell a quiet store from a feed that is stuck.
@@ -245,9 +245,9 @@ impl WatchStream {
     /// As [`Self::next`], for an implementation of `Stream`.
     pub fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Update>> {
         loop {
-            if let Some(Opening(task)) = &mut self.opening {
+            if let Some(Decrypting(task)) = &mut self.decrypting {
                 let opened = ready!(Pin::new(task).poll(context)).ok().flatten();
-                self.opening = None;
+                self.decrypting = None;
                 if opened.is_none() {
                     // No later update may follow the one that is lost.
                     self.updates = mpsc::unbounded_channel().1;
@@ -261,7 +261,7 @@ impl WatchStream {
             if client.open_update_now(&mut update) {
                 return Poll::Ready(Some(update));
             }
-            self.opening = Some(Opening(tokio::spawn(client.clone().open_update(update))));
+            self.decrypting = Some(Decrypting(tokio::spawn(client.clone().open_update(update))));
         }
     }
 
@@ -286,7 +286,7 @@ impl WatchStream {
     }
 }
 
-impl Drop for Opening {
+impl Drop for Decrypting {
     fn drop(&mut self) {
         self.0.abort();
     }

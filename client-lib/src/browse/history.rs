@@ -262,11 +262,11 @@ impl Browser {
 
     /// Decrypts those values of a key that are sealed, as far as the client can.
     async fn decrypt(&self, key: &[u8], changes: &mut [&mut Change]) -> Result<(), ClientError> {
+        if self.client.keeps_envelopes() {
+            return Ok(());
+        }
         for Change { change, protection, .. } in changes.iter_mut().map(|it| &mut **it) {
             let KeyChange::Put { value, .. } = change else { continue };
-            if self.client.keeps_envelopes() {
-                continue;
-            }
             match self.client.open(key, value).await {
                 Ok(None) => {}
                 Ok(Some(opening)) => (*value, *protection) = (opening.value, Protection::Readable),

@@ -1,4 +1,4 @@
-//! What an owner does: it publishes its organization's encryption key, gives that key to its clients, and chooses recipients.
+//! An owner publishes its organization's encryption key, gives that key to its clients, and chooses recipients.
 
 use conclave_config::client_key::{self, Passphrase};
 use conclave_config::home::client_config::ClientConfig;

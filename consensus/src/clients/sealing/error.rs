@@ -8,7 +8,7 @@ use conclave_crypto::digest::Digest;
 pub struct SealError {
     /// The prefix.
     pub prefix: String,
-    /// What is wrong.
+    /// The reason for the failure.
     pub cause: Cause,
 }
 

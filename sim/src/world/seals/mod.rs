@@ -43,7 +43,7 @@ pub(super) struct Sealing {
 }
 
 impl Sealing {
-    /// What the owner waits for, and since when, in microseconds.
+    /// The time in microseconds at which the owner began to wait, and the step that it awaits.
     pub(super) fn wait(&self) -> Option<(u64, String)> {
         (self.is_waiting || !self.attempts.is_empty())
             .then(|| (self.since, "a change of the seals to be announced".to_owned()))
