@@ -68,7 +68,7 @@ impl RequestQueue {
     }
 }
 
-/// A client's oldest request, if that is large and somebody waits for it.
+/// A client's oldest request, if that is large. An abandoned one that has stayed counts, since it keeps the leader's timer running.
 fn large_head(lane: &Lane) -> Option<&Pending> {
-    lane.pending.get(&lane.oldest()?).filter(|it| it.size() == Size::Large && !it.abandoned)
+    lane.pending.get(&lane.oldest()?).filter(|it| it.size() == Size::Large)
 }

@@ -566,3 +566,13 @@ fn clients_take_turns_at_reminders_and_no_timer_runs_before_its_reminder() {
     }
     assert_eq!(reminded, [(500, 1), (600, 1), (700, 2), (800, 2)]);
 }
+
+#[test]
+fn the_leader_is_reminded_of_an_abandoned_request_that_a_liar_keeps_in_the_queue() {
+    let mut queue = RequestQueue::new();
+    let large = signed(1, 1, 0, LARGE);
+    queue.offer(Arc::clone(&large), Origin::Direct, 0);
+    queue.offer(Arc::clone(&large), Origin::Forwarded(ReplicaId(3)), 0);
+    queue.abandon(large.key().client, large.key().session);
+    assert_eq!(queue.large_to_remind(750, 0), Some(large));
+}
