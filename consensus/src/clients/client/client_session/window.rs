@@ -35,6 +35,8 @@ pub(super) struct Window {
     /// The largest request whose time `response_time` knows.
     measured_bytes: usize,
     latency_ms: u64,
+    /// Since when only requests that needed a resend have had their replies.
+    resent_since_ms: Option<u64>,
 }
 
 /// The timer of the oldest request.
@@ -61,6 +63,7 @@ impl Window {
             response_time: ResponseTime::default(),
             measured_bytes: 0,
             latency_ms: 0,
+            resent_since_ms: None,
         }
     }
 
@@ -84,7 +87,7 @@ impl Window {
         self.timer.is_some_and(|timer| timer.resends > 0)
     }
 
-    /// The time that requests have lately taken, if nothing was lost.
+    /// The time that requests have lately taken, without those that an outage has delayed.
     pub(super) fn latency_ms(&self) -> u64 {
         self.latency_ms
     }
@@ -177,6 +180,10 @@ impl Window {
         if !was_resent {
             self.response_time.raise(took_ms);
             self.measured_bytes = self.measured_bytes.max(bytes);
+        }
+        // An outage delays only the requests that are in flight. If later ones need resends too, the link is slow.
+        self.resent_since_ms = was_resent.then(|| self.resent_since_ms.unwrap_or(now_ms));
+        if self.resent_since_ms.is_none_or(|since_ms| since_ms + took_ms <= now_ms) {
             self.latency_ms = self.latency_ms.midpoint(took_ms);
         }
     }
@@ -206,5 +213,21 @@ impl Window {
             self.completed.pop_front();
             self.completed_bytes -= bytes;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_latency_ignores_one_outage_and_learns_a_link_on_which_every_request_is_resent() {
+        let mut window = Window::new(Size::Large, 1_000);
+        for now_ms in [20_000, 20_010] {
+            window.measure(1 << 20, 20_000, true, now_ms);
+        }
+        assert_eq!(window.latency_ms(), 0);
+        window.measure(1 << 20, 20_000, true, 40_010);
+        assert_eq!(window.latency_ms(), 10_000);
     }
 }
