@@ -60,3 +60,10 @@ fn a_primary_is_not_found_slow_for_a_backlog_that_is_long_gone() {
     // Most samples were from the backlog after the faults, and the votes on a lease completed them ten seconds later.
     assert_eq!(run::seed(261, &as_in_a_hunt()).violation, None);
 }
+
+#[test]
+fn a_proposer_that_a_liar_keeps_a_height_behind_gets_help_within_a_short_timeout() {
+    // The timeout is 100 ms, and the proposer's STATUS went out after 250 ms.
+    let options = Options { protocol: Protocol::Tendermint, ..as_in_a_hunt() };
+    assert_eq!(run::seed(9_300_696, &options).violation, None);
+}

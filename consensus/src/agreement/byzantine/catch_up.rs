@@ -12,10 +12,8 @@ use crate::common::types::{Epoch, ReplicaId, Sequence, View};
 use conclave_crypto::{mistake, reached};
 use std::collections::BTreeMap;
 
-/// STATUS goes out this often, and four times as often while nothing moves. Milliseconds.
+/// STATUS goes out this often while the replica is not stalled. Milliseconds.
 const STATUS_MS: u64 = 1_000;
-/// A replica without progress for this time counts as stalled. Milliseconds.
-const STALLED_MS: u64 = 250;
 /// Bytes served to one peer per second.
 const SERVED_PER_SECOND: usize = 32 << 20;
 
@@ -79,7 +77,7 @@ impl<E: Hooks> Core<E> {
     pub(crate) fn tick_catch_up(engine: &mut E, waits: bool) {
         let core = engine.core();
         let stalled = (waits || core.probing()) && core.is_stalled();
-        let pause = if stalled { STATUS_MS / 4 } else { STATUS_MS };
+        let pause = if stalled { core.stalled_ms() } else { STATUS_MS };
         if core.catch_up.reported_ms.is_none_or(|last| core.now_ms >= last + pause) {
             Self::report(engine);
         }
@@ -92,7 +90,13 @@ impl<E: Hooks> Core<E> {
 
     /// Whether no batch was delivered lately.
     pub(super) fn is_stalled(&self) -> bool {
-        self.now_ms.saturating_sub(self.delivered_ms) >= STALLED_MS
+        self.now_ms.saturating_sub(self.delivered_ms) >= self.stalled_ms()
+    }
+
+    /// The time without progress after which a replica is stalled, and the pause between its reports from then on. Help must
+    /// come within the view-change timeout, or a liar that keeps the next leader behind could have it blamed.
+    fn stalled_ms(&self) -> u64 {
+        STATUS_MS.min(self.base_timeout_ms()) / 4
     }
 
     /// Sends STATUS to all peers now.
@@ -132,11 +136,11 @@ impl<E: Hooks> Core<E> {
 
     pub(super) fn on_status(engine: &mut E, from: ReplicaId, report: &Report) {
         let core = engine.core_mut();
-        let (epoch, now) = (core.epoch(), core.now_ms);
+        let (epoch, now, pause_ms) = (core.epoch(), core.now_ms, core.stalled_ms() * 4 / 5);
         let peer = core.catch_up.peers.entry(from).or_default();
         let before = peer.report.replace(report.clone());
         // A peer that repeats its STATUS too early gets no more help for it.
-        let lately = peer.reported_ms.is_some_and(|last| now < last + STATUS_MS / 5);
+        let lately = peer.reported_ms.is_some_and(|last| now < last + pause_ms);
         if !lately {
             peer.reported_ms = Some(now);
         }
