@@ -56,22 +56,22 @@ pub mod host;
 pub mod interface;
 mod invocation;
 #[cfg(not(target_arch = "wasm32"))]
+mod native;
+#[cfg(not(target_arch = "wasm32"))]
 mod rows;
 mod sample;
 #[cfg(not(target_arch = "wasm32"))]
 mod sandbox;
 mod state;
-#[cfg(not(target_arch = "wasm32"))]
-mod table;
 #[cfg(test)]
 mod tests;
 
 pub use forms::{Forms, Input};
 #[cfg(not(target_arch = "wasm32"))]
+pub use native::Applications;
+#[cfg(not(target_arch = "wasm32"))]
 pub use sandbox::Sandbox;
 pub use state::State;
-#[cfg(not(target_arch = "wasm32"))]
-pub use table::Applications;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;

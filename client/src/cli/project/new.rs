@@ -15,8 +15,8 @@ macro_rules! library {
 
 const LIBRARY: &[(&str, &str)] = library! {
     "Cargo.toml" "guest/Cargo.toml" "guest/src/lib.rs" "src/forms.rs" "src/fuel.rs" "src/guest.rs" "src/host.rs"
-    "src/interface.rs" "src/invocation.rs" "src/lib.rs" "src/sample.rs" "src/sandbox.rs" "src/state/imported.rs"
-    "src/state/metered.rs" "src/state/mod.rs" "src/table.rs" "src/rows.rs" "src/tests.rs" "guest/src/allocator.rs"
+    "src/interface.rs" "src/invocation.rs" "src/lib.rs" "src/sample.rs" "src/sandbox/mod.rs" "src/state/imported.rs"
+    "src/state/metered.rs" "src/state/mod.rs" "src/native.rs" "src/rows.rs" "src/tests.rs" "guest/src/allocator.rs"
 };
 
 const TEMPLATE: &[(&str, &str)] = &[
