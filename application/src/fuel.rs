@@ -3,8 +3,11 @@
 //! No clock may end a call, since a slow replica would refuse what a fast one executes. So work is counted, in units of
 //! roughly a nanosecond. These numbers decide which calls are refused, and can change only with the cluster's version.
 
-/// The fuel of one call, query or deployment.
+/// The fuel of one run of native code, and of a module before cluster version 4.
 pub const CALL_MAX: u64 = 10_000_000;
+
+/// The fuel of one run of a module, from cluster version 4 on.
+pub const MODULE_MAX: u64 = 80_000_000;
 
 /// The cost of beginning one.
 pub const START: u64 = 1_000;
@@ -12,7 +15,7 @@ pub const START: u64 = 1_000;
 /// The cost of each row that is read, or looked for in vain.
 pub const READ: u64 = 2_000;
 
-/// The cost of each put and delete.
+/// The cost of each put and delete, and of each event that is emitted or forgotten.
 pub const WRITE: u64 = 5_000;
 
 /// The cost of each byte of the request, of the reply, and of the keys and values that are read or written.

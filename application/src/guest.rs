@@ -2,7 +2,7 @@
 
 use crate::forms::{Forms, Input, explain};
 use crate::interface::{argument, kind, number, status};
-use crate::invocation::{Fault, Invocation, invoke};
+use crate::invocation::{Fault, Function, Invocation, invoke};
 use crate::{Application, Caller, Refused, Role, State};
 use conclave_guest::finish;
 
@@ -14,9 +14,10 @@ pub fn run<A: Application>(kind: u32) -> ! {
     let (state, input) = (&mut State::imported(), &text(argument::INPUT));
     let result = match kind {
         kind::DEPLOY => deploy::<A>(state, input),
-        kind::CALL => invoke::<A>(state, Invocation::Call(&caller(), input)),
-        kind::QUERY => invoke::<A>(state, Invocation::Query(input)),
-        kind::CHECK => invoke::<A>(state, Invocation::Check),
+        kind::CALL => invoke::<A>(state, Invocation::Call(&caller(), input).into()),
+        kind::QUERY => invoke::<A>(state, Invocation::Query(input).into()),
+        kind::CHECK => invoke::<A>(state, Invocation::Check.into()),
+        kind::CONFIGURE => configure::<A>(state, input),
         _ => advise::<A>(kind, input),
     };
     match result {
@@ -37,7 +38,12 @@ fn deploy<A: Application>(state: &mut State<'_>, setup: &str) -> Result<String, 
             Refused::new(format!("the module is version {} of {}", A::VERSION, A::NAME)).into()
         );
     }
-    invoke::<A>(state, Invocation::Deploy(version(number::PREVIOUS), setup))
+    invoke::<A>(state, Invocation::Deploy(version(number::PREVIOUS), setup).into())
+}
+
+#[inline(never)]
+fn configure<A: Application>(state: &mut State<'_>, setup: &str) -> Result<String, Fault> {
+    finish(status::CONFIGURED, &invoke::<A>(state, Function::Configure(setup))?)
 }
 
 #[inline(never)]

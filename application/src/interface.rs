@@ -14,6 +14,8 @@ pub mod kind {
     pub const FORMS: u32 = 4;
     /// Added to one of the first three kinds: only reads the input, and says why it is malformed.
     pub const EXPLAIN: u32 = 5;
+    /// Runs `configure`.
+    pub const CONFIGURE: u32 = 8;
 }
 
 /// The argument of the import `argument`.
@@ -54,4 +56,6 @@ pub mod status {
     pub const MALFORMED: u32 = 2;
     /// The application panicked. The ledger does not record the text.
     pub const PANICKED: u32 = 3;
+    /// `configure` has succeeded. A module that does not know that kind may take it for another, but never says this.
+    pub const CONFIGURED: u32 = 4;
 }

@@ -17,6 +17,16 @@ pub enum Invocation<'a> {
     Check,
 }
 
+/// As [`Invocation`], with the functions that came later.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub enum Function<'a> {
+    /// One of the first four.
+    Invoke(Invocation<'a>),
+    /// `configure`, with the setup.
+    Configure(&'a str),
+}
+
 /// Why a run has no reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(target_arch = "wasm32", expect(dead_code, reason = "the replica finds the last two"))]
@@ -37,10 +47,20 @@ impl From<Refused> for Fault {
     }
 }
 
+impl<'a> From<Invocation<'a>> for Function<'a> {
+    fn from(invocation: Invocation<'a>) -> Self {
+        Self::Invoke(invocation)
+    }
+}
+
 pub(crate) fn invoke<A: Application>(
     state: &mut State<'_>,
-    what: Invocation<'_>,
+    function: Function<'_>,
 ) -> Result<String, Fault> {
+    let what = match function {
+        Function::Invoke(what) => what,
+        Function::Configure(setup) => return encode(A::configure(state, decode(setup)?)),
+    };
     match what {
         Invocation::Deploy(previous, setup) => encode(A::deploy(state, previous, decode(setup)?)),
         Invocation::Call(caller, call) => encode(A::call(state, caller, decode(call)?)),

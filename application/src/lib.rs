@@ -2,6 +2,7 @@
 //!
 //! An [`Application`] owns the keys under one prefix of the store, and only its code changes them. That code sees them
 //! through a [`State`], learns from a [`Caller`] who asks, and may end with [`Refused`], in which case nothing changes.
+//! A [`Table`] keeps rows with indexes, and an [`Envelope`] is an input that only chosen organizations can read.
 //! A [`Sandbox`] runs it in a unit test. [`module!`] makes it a WebAssembly module, and [`applications!`] lists it as
 //! native code for `conclave_node::main`.
 //!
@@ -46,6 +47,8 @@
 //! # Ok::<(), Refused>(())
 //! ```
 
+pub mod crypto;
+mod envelope;
 mod forms;
 pub mod fuel;
 #[cfg(target_arch = "wasm32")]
@@ -63,15 +66,21 @@ mod sample;
 #[cfg(not(target_arch = "wasm32"))]
 mod sandbox;
 mod state;
+mod table;
 #[cfg(test)]
 mod tests;
 
+pub use envelope::{Envelope, Opening};
 pub use forms::{Forms, Input};
 #[cfg(not(target_arch = "wasm32"))]
 pub use native::Applications;
 #[cfg(not(target_arch = "wasm32"))]
 pub use sandbox::Sandbox;
+#[cfg(not(target_arch = "wasm32"))]
+#[doc(hidden)]
+pub use sandbox::process;
 pub use state::State;
+pub use table::{Index, IndexValue, Page, Table};
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -119,7 +128,7 @@ pub trait Application {
     /// once the version is deployed. The digest does not cover what they do not hold, such as dependencies. A module needs none,
     /// since the owners vote on its bytes.
     const SOURCE: &[&str] = &[];
-    /// The settings that the proposal to deploy it carries.
+    /// The settings that a proposal to deploy or configure it carries.
     type Setup: Json;
     /// A request that may change the state.
     type Call: Json;
@@ -137,6 +146,15 @@ pub trait Application {
         previous: Option<u32>,
         setup: Self::Setup,
     ) -> Result<(), Refused>;
+
+    /// Runs when a quorum of the owners has passed a proposal to configure this version. Only a module can be configured, from
+    /// cluster version 4 on.
+    ///
+    /// # Errors
+    /// A refusal makes the proposal fail. By default every setup is refused.
+    fn configure(_state: &mut State<'_>, _setup: Self::Setup) -> Result<(), Refused> {
+        Err(Refused::not_configurable())
+    }
 
     /// Executes a call. Every writer and admin of the cluster may call.
     ///
@@ -215,6 +233,13 @@ impl Refused {
         let end = (0..=Self::BYTES_MAX).rfind(|end| reason.is_char_boundary(*end));
         reason.truncate(end.unwrap_or(0));
         Self(reason)
+    }
+
+    /// The refusal of an application that has no `configure`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn not_configurable() -> Self {
+        Self::new("this version cannot be configured")
     }
 
     /// The reason.

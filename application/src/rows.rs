@@ -1,11 +1,22 @@
 //! A host gives each run its rows, its block and its limits.
 
 use crate::Refused;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 /// The last write of each key; `None` removes it.
 pub type Writes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
+
+/// An event as an application emits it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Emitted {
+    /// Its kind, which has the form of an application's name.
+    pub kind: String,
+    /// Its data, as JSON.
+    pub data: String,
+}
 
 /// A function that is shown keys and values until it breaks off.
 pub type Visitor<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>;
@@ -43,4 +54,11 @@ pub struct Environment {
     pub value_bytes_max: usize,
     /// The fuel that the run may use.
     pub fuel: u64,
+}
+
+/// Whether an application may have this name.
+#[must_use]
+pub fn is_valid_name(name: &str) -> bool {
+    let is_allowed = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_');
+    (1..=64).contains(&name.len()) && name.bytes().all(is_allowed)
 }

@@ -141,6 +141,12 @@ impl Opening {
     pub fn commitment(&self, key: &[u8]) -> Digest {
         digest("commitment", &[&self.blinding, key, &self.value])
     }
+
+    /// The commitment to this value as an input of a call, `by` an organization and `about` a subject.
+    #[must_use]
+    pub fn call_commitment(&self, by: &str, about: &str) -> Digest {
+        digest("call-commitment", &[&self.blinding, by.as_bytes(), about.as_bytes(), &self.value])
+    }
 }
 
 impl<'a> Envelope<'a> {
@@ -160,6 +166,16 @@ impl<'a> Envelope<'a> {
     /// Decrypts the value of this key; `None` if the envelope is damaged, or belongs to another key or secret.
     #[must_use]
     pub fn open(&self, secret: &Secret, key: &[u8]) -> Option<Opening> {
+        self.decrypt(secret, |opening| opening.commitment(key))
+    }
+
+    /// As [`Self::open`], with the function by which the sender had to compute the commitment.
+    #[must_use]
+    pub fn decrypt(
+        &self,
+        secret: &Secret,
+        commit: impl FnOnce(&Opening) -> Digest,
+    ) -> Option<Opening> {
         let (cipher, nonce) = secret.cipher(&self.commitment);
         let mut buffer = self.ciphertext.to_vec();
         let plaintext = cipher.open_in_place(nonce, Aad::empty(), &mut buffer).ok()?;
@@ -167,8 +183,7 @@ impl<'a> Envelope<'a> {
         let value = padded[..=padded.iter().rposition(|byte| *byte != 0)?].strip_suffix(&[END])?;
         let opening = Opening::new(*blinding, value.to_vec());
         // Otherwise a writer could show the recipients one value, and disclose another.
-        let is_committed =
-            opening.commitment(key) == self.commitment || mistake!("commitment-unchecked");
+        let is_committed = commit(&opening) == self.commitment || mistake!("commitment-unchecked");
         is_committed.then_some(opening)
     }
 }

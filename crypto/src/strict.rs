@@ -13,8 +13,8 @@
 //! points share one inversion when they are encoded, which saves another sixth.
 
 use crate::cpu_time::Purpose;
-use crate::equation::{computed_r, is_r_of};
-use crate::keys::VerifyingKey;
+use crate::equation::{computed_r, holds, is_r_of};
+use crate::keys::{PublicKey, VerifyingKey};
 use crate::raw_signature::{Signature, count_checked};
 use curve25519_dalek::edwards::EdwardsPoint;
 
@@ -27,6 +27,15 @@ pub struct Claim<'a> {
     pub message: [&'a [u8]; 2],
     /// The signature.
     pub signature: Signature,
+}
+
+/// Whether these bytes are a key and its signature of this message. Unlike [`VerifyingKey::verify`], it also computes in
+/// simulations, because it judges signatures from outside the cluster.
+#[must_use]
+pub fn verify_bytes(key: &[u8], message: &[u8], signature: &[u8]) -> bool {
+    let (Ok(key), Ok(signature)) = (key.try_into(), signature.try_into()) else { return false };
+    VerifyingKey::try_from(&PublicKey::from_bytes(key))
+        .is_ok_and(|key| holds(key.dalek(), &[message], &Signature::from_bytes(signature)))
 }
 
 /// Returns for each claim whether [`VerifyingKey::verify`] accepts it. Many claims together cost less than one by one.

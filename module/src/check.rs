@@ -171,6 +171,10 @@ impl<'a> Outline<'a> {
             "put" => (4, &[I32]),
             "delete" => (2, &[]),
             "finish" => (3, &[]),
+            "emit" => (4, &[I32]),
+            "forget_events" => (1, &[]),
+            "sha256" => (2, &[I32]),
+            "verify_ed25519" => (6, &[I32]),
             _ => return Err(unknown()),
         };
         self.functions.push(signature);

@@ -1,10 +1,10 @@
 //! The functions that a module imports. Each pays before it touches any bytes, and none calls the module.
 
 use crate::{limits, price};
-use conclave_application::host::fuel_left;
+use conclave_application::host::{emit_text, fuel_left};
 use conclave_application::interface::{argument, kind, number};
 use conclave_application::{Caller, Role, State};
-use conclave_crypto::mistake;
+use conclave_crypto::{mistake, strict};
 use wasmi::errors::MemoryError;
 use wasmi::{AsContextMut, Error, Func, Global, Memory, ResourceLimiter, Store, TrapCode, Val};
 use wasmi_core::LimiterError;
@@ -82,6 +82,23 @@ pub(crate) fn import(store: &mut Store<Host<'_, '_>>, name: &str) -> Func {
         "is_organization" => wrap!(name, length => |host, memory| {
             Some(u32::from(host.state.is_organization(host.text(memory, name, length)?)))
         }),
+        "emit" => wrap!(kind, kind_length, data, data_length => |host, memory| {
+            let (kind, data) = (host.text(memory, kind, kind_length)?, host.text(memory, data, data_length)?);
+            let refusal = emit_text(host.writable()?, kind, data).err();
+            host.offer(refusal.map(|it| it.reason().into()))
+        }),
+        "forget_events" => wrap!(count => |host, _| host.writable()?.forget_events(count).ok()),
+        "sha256" => wrap!(bytes, length => |host, memory| {
+            let digest = crate::digest(host.read_to_hash(memory, bytes, length)?);
+            host.offer(Some(digest.as_bytes().into()))
+        }),
+        "verify_ed25519" => {
+            wrap!(key, key_length, message, length, signature, signature_length => |host, memory| {
+                host.state.burn(price::SIGNATURE).ok()?;
+                let (key, signature) = (host.read(memory, key, key_length)?, host.read(memory, signature, signature_length)?);
+                Some(u32::from(strict::verify_bytes(key, host.read_to_hash(memory, message, length)?, signature)))
+            })
+        }
         "finish" => wrap!(status, text, length => |host, memory| {
             host.finished = Some((status, host.text(memory, text, length)?.to_owned()));
             None::<()>
@@ -135,6 +152,11 @@ impl<'a, 'rows> Host<'a, 'rows> {
         memory.get(address as usize..)?.get(..length as usize)
     }
 
+    fn read_to_hash<'m>(&self, memory: &'m [u8], address: u32, length: u32) -> Option<&'m [u8]> {
+        self.state.burn(price::HASHED_BYTE * u64::from(length)).ok()?;
+        self.read(memory, address, length)
+    }
+
     fn text<'m>(&self, memory: &'m [u8], address: u32, length: u32) -> Option<&'m str> {
         str::from_utf8(self.read(memory, address, length)?).ok()
     }
@@ -170,7 +192,7 @@ impl<'a, 'rows> Host<'a, 'rows> {
 
     /// The writes of every run are applied, so a reader's ordered query must make none.
     fn writable(&mut self) -> Option<&mut State<'rows>> {
-        let may_write = matches!(self.arguments.kind, kind::DEPLOY | kind::CALL);
+        let may_write = matches!(self.arguments.kind, kind::DEPLOY | kind::CALL | kind::CONFIGURE);
         (may_write || mistake!("module-query-writes")).then_some(self.state)
     }
 

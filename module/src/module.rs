@@ -5,7 +5,7 @@ use crate::imports::{Arguments, Host, import, settle};
 use crate::limits;
 use crate::meter::{COUNTER, meter};
 use conclave_application::host::{
-    self, Environment, Fault, Invocation, Program, Rows, Run, Visitor,
+    self, Environment, Fault, Function, Invocation, Program, Report, Rows, Run, Visitor,
 };
 use conclave_application::interface::{kind, status};
 use conclave_application::{Forms, Input, Refused, State, fuel};
@@ -15,6 +15,10 @@ use wasmi::{CompilationMode, Config, Engine, Extern, Instance, Store, TrapCode};
 
 /// Several times what the deepest calls of the largest functions take, so that only the depth of calls ends a recursion.
 const STACK_BYTES: usize = limits::CALL_DEPTH * limits::VALUES * 64;
+
+/// The imports that came with cluster version 4.
+const EVENT_IMPORTS: [&str; 2] = ["emit", "forget_events"];
+const CRYPTOGRAPHY_IMPORTS: [&str; 2] = ["sha256", "verify_ed25519"];
 
 /// One version of an application as a module that is ready to run. Clones share its code.
 #[derive(Clone, Debug)]
@@ -81,6 +85,18 @@ impl Module {
         &self.name
     }
 
+    /// Whether it imports a function that emits or forgets events.
+    #[must_use]
+    pub fn has_events(&self) -> bool {
+        self.code.imports().any(|it| EVENT_IMPORTS.contains(&it.name()))
+    }
+
+    /// Whether it imports a function that replicas offer only from cluster version 4 on.
+    #[must_use]
+    pub fn needs_version_4(&self) -> bool {
+        self.has_events() || self.code.imports().any(|it| CRYPTOGRAPHY_IMPORTS.contains(&it.name()))
+    }
+
     /// Runs one function in a fresh instance. Also returns what the module said of a panic or a malformed input, which
     /// the ledger does not record.
     ///
@@ -92,19 +108,44 @@ impl Module {
         environment: Environment,
         what: Invocation<'_>,
     ) -> Result<(Run, String), RuntimeError> {
+        let Report { run, remark, .. } = self.report(rows, environment, what.into())?;
+        Ok((run, remark))
+    }
+
+    /// As [`Self::run`], for any function and with its events.
+    ///
+    /// # Errors
+    /// [`RuntimeError`].
+    pub fn report(
+        &self,
+        rows: &dyn Rows,
+        environment: Environment,
+        what: Function<'_>,
+    ) -> Result<Report, RuntimeError> {
+        let of_kind = |kind| self.arguments(kind, what.input());
         let arguments = match what {
-            Invocation::Deploy(previous, setup) => {
-                Arguments { previous, ..self.arguments(kind::DEPLOY, setup) }
-            }
-            Invocation::Call(caller, call) => {
-                Arguments { caller: Some(caller), ..self.arguments(kind::CALL, call) }
-            }
-            Invocation::Query(query) => self.arguments(kind::QUERY, query),
-            Invocation::Check => self.arguments(kind::CHECK, ""),
+            Function::Invoke(invocation) => match invocation {
+                Invocation::Deploy(previous, _) => Arguments { previous, ..of_kind(kind::DEPLOY) },
+                Invocation::Call(caller, _) => {
+                    Arguments { caller: Some(caller), ..of_kind(kind::CALL) }
+                }
+                Invocation::Query(_) => of_kind(kind::QUERY),
+                Invocation::Check => of_kind(kind::CHECK),
+            },
+            Function::Configure(_) => of_kind(kind::CONFIGURE),
+            _ => return Err(failed("a module has no such function")),
         };
+        let configures = arguments.kind == kind::CONFIGURE;
         let mut remark = Ok(String::new());
-        let run = host::metered(rows, environment, arguments.input, |state| {
+        let mut report = host::reported(rows, environment, arguments.input, |state| {
             let (fault, words) = match self.instantiate(state, arguments, Export::Run) {
+                Ok(End::Finished(status::CONFIGURED, reply)) if configures => return Ok(reply),
+                // The module has taken the kind for another, perhaps for `deploy`.
+                Ok(End::Finished(status::REPLY, _))
+                    if configures && !mistake!("any-reply-configures") =>
+                {
+                    return Err(Refused::not_configurable().into());
+                }
                 Ok(End::Finished(status::REPLY, reply)) => return Ok(reply),
                 Ok(End::Finished(status::REFUSED, reason)) => {
                     return Err(Refused::new(reason).into());
@@ -120,7 +161,8 @@ impl Module {
             remark = words;
             Err(fault)
         });
-        Ok((run, remark?))
+        report.remark = remark?;
+        Ok(report)
     }
 
     /// Samples of its inputs, if it has any to show.
@@ -165,7 +207,7 @@ impl Module {
             time_ms: 0,
             key_bytes_max: 0,
             value_bytes_max: 0,
-            fuel: fuel::CALL_MAX,
+            fuel: fuel::MODULE_MAX,
         };
         let mut end = None;
         host::metered(&NoRows, nowhere, "", |state| {
@@ -223,6 +265,10 @@ impl Module {
 impl Program for Module {
     fn run(&self, rows: &dyn Rows, environment: Environment, what: Invocation<'_>) -> Run {
         Module::run(self, rows, environment, what).expect("the interpreter works").0
+    }
+
+    fn report(&self, rows: &dyn Rows, environment: Environment, what: Function<'_>) -> Report {
+        Module::report(self, rows, environment, what).expect("the interpreter works")
     }
 }
 

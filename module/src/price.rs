@@ -15,3 +15,7 @@ pub const PAGE: u64 = 16_384;
 pub const DEFINITION: u64 = 40;
 /// Calling an import. Each byte of its arguments and of its result adds one.
 pub const IMPORT: u64 = 100;
+/// Each byte that `sha256` or `verify_ed25519` hashes.
+pub const HASHED_BYTE: u64 = 4;
+/// `verify_ed25519`.
+pub const SIGNATURE: u64 = 150_000;

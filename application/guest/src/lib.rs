@@ -6,6 +6,8 @@ mod allocator;
 
 pub use allocator::Bump;
 
+use serde_json::value::RawValue;
+
 mod raw {
     // The replica checks each address, and only `take` writes to the module's memory.
     #[link(wasm_import_module = "conclave")]
@@ -29,6 +31,22 @@ mod raw {
         ) -> isize;
         pub(crate) safe fn delete(key: *const u8, length: usize);
         pub(crate) safe fn is_organization(name: *const u8, length: usize) -> u32;
+        pub(crate) safe fn emit(
+            kind: *const u8,
+            kind_length: usize,
+            data: *const u8,
+            data_length: usize,
+        ) -> isize;
+        pub(crate) safe fn forget_events(count: u32);
+        pub(crate) safe fn sha256(bytes: *const u8, length: usize) -> isize;
+        pub(crate) safe fn verify_ed25519(
+            key: *const u8,
+            key_length: usize,
+            message: *const u8,
+            message_length: usize,
+            signature: *const u8,
+            signature_length: usize,
+        ) -> u32;
         pub(crate) safe fn finish(status: u32, text: *const u8, length: usize) -> !;
     }
 }
@@ -67,6 +85,35 @@ pub fn delete(key: &[u8]) {
 /// Whether the cluster has an organization of this name.
 pub fn is_organization(name: &str) -> bool {
     raw::is_organization(name.as_ptr(), name.len()) != 0
+}
+
+/// Emits an event, or returns the words of a refusal.
+pub fn emit(kind: &str, data: &str) -> Option<Vec<u8>> {
+    take(raw::emit(kind.as_ptr(), kind.len(), data.as_ptr(), data.len()))
+}
+
+/// Removes the oldest events.
+pub fn forget_events(count: u32) {
+    raw::forget_events(count);
+}
+
+/// The SHA-256 of these bytes.
+pub fn sha256(bytes: &[u8]) -> [u8; 32] {
+    let digest = take(raw::sha256(bytes.as_ptr(), bytes.len()));
+    digest.and_then(|it| it.try_into().ok()).expect("a digest has 32 bytes")
+}
+
+/// Whether this key has signed this message.
+pub fn verify_ed25519(key: &[u8], message: &[u8], signature: &[u8]) -> bool {
+    let [key, message, signature] = [key, message, signature].map(|it| (it.as_ptr(), it.len()));
+    raw::verify_ed25519(key.0, key.1, message.0, message.1, signature.0, signature.1) != 0
+}
+
+/// Takes a row for JSON without parsing it. Only `Table` calls this, for the rows that its index names.
+pub fn row_as_json(row: String) -> Box<RawValue> {
+    // SAFETY: `Table` indexes only rows that serde_json has written. An application that overwrites one by other means
+    // spoils its own reply, within its own instance.
+    unsafe { RawValue::from_string_unchecked(row) }
 }
 
 /// Ends the run.

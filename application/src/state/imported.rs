@@ -14,8 +14,16 @@ impl Store<'_> {
     }
 
     pub(super) fn put(&mut self, key: &[u8], value: Vec<u8>) -> Result<(), Refused> {
-        let refusal = conclave_guest::put(key, &value);
-        refusal.map_or(Ok(()), |words| Err(String::from_utf8(words).unwrap_or_default().into()))
+        unless_refused(conclave_guest::put(key, &value))
+    }
+
+    pub(super) fn emit(&mut self, kind: &str, data: &str) -> Result<(), Refused> {
+        unless_refused(conclave_guest::emit(kind, data))
+    }
+
+    pub(super) fn forget_events(&mut self, count: u32) -> Result<(), Refused> {
+        conclave_guest::forget_events(count);
+        Ok(())
     }
 
     pub(super) fn delete(&mut self, key: &[u8]) -> Result<(), Refused> {
@@ -53,4 +61,8 @@ impl Store<'_> {
     pub(super) fn burn(&self, _: u64) -> Result<(), Refused> {
         Ok(())
     }
+}
+
+fn unless_refused(refusal: Option<Vec<u8>>) -> Result<(), Refused> {
+    refusal.map_or(Ok(()), |words| Err(String::from_utf8(words).unwrap_or_default().into()))
 }

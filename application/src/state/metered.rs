@@ -1,15 +1,20 @@
 //! The rows as a replica has them during a run: with the writes held back, and fuel for each step.
 
 use super::Row;
-use crate::rows::{Environment, Rows, Writes};
+use crate::rows::{Emitted, Environment, Rows, Writes, is_valid_name};
 use crate::{Refused, fuel};
 use std::cell::Cell;
 use std::ops::{Bound, ControlFlow};
 
+/// The most bytes of an event's data.
+const EVENT_BYTES_MAX: usize = 64 << 10;
+
 pub(crate) struct Store<'a> {
     rows: &'a dyn Rows,
     environment: Environment,
-    writes: Writes,
+    pub(crate) writes: Writes,
+    pub(crate) events: Vec<Emitted>,
+    pub(crate) forgotten: u64,
     burnt: Cell<u64>,
 }
 
@@ -36,6 +41,24 @@ impl<'a> Store<'a> {
 
     pub(super) fn delete(&mut self, key: &[u8]) -> Result<(), Refused> {
         self.write(key, None)
+    }
+
+    pub(crate) fn emit(&mut self, kind: &str, data: &str) -> Result<(), Refused> {
+        if !is_valid_name(kind) {
+            return Err("an event's kind has 1 to 64 of the characters a-z, 0-9, - and _".into());
+        }
+        if data.len() > EVENT_BYTES_MAX {
+            return Err("an event may have at most 64 KiB of data".into());
+        }
+        self.burn(fuel::cost(fuel::WRITE, kind.len() + data.len()))?;
+        self.events.push(Emitted { kind: kind.to_owned(), data: data.to_owned() });
+        Ok(())
+    }
+
+    pub(super) fn forget_events(&mut self, count: u32) -> Result<(), Refused> {
+        self.burn(fuel::WRITE * u64::from(count))?;
+        self.forgotten += u64::from(count);
+        Ok(())
     }
 
     pub(super) fn range(
@@ -100,16 +123,22 @@ impl<'a> Store<'a> {
     }
 
     pub(crate) fn new(rows: &'a dyn Rows, environment: Environment) -> Self {
-        Self { rows, environment, writes: Writes::new(), burnt: Cell::new(0) }
+        Self {
+            rows,
+            environment,
+            writes: Writes::new(),
+            events: Vec::new(),
+            forgotten: 0,
+            burnt: Cell::new(0),
+        }
     }
 
     fn is_out_of_fuel(&self) -> bool {
         self.burnt.get() > self.environment.fuel
     }
 
-    /// The writes, and the fuel that was used.
-    pub(crate) fn finish(self) -> (Writes, u64) {
-        (self.writes, self.burnt.get().min(self.environment.fuel))
+    pub(crate) fn fuel_used(&self) -> u64 {
+        self.burnt.get().min(self.environment.fuel)
     }
 
     fn write(&mut self, key: &[u8], value: Option<Vec<u8>>) -> Result<(), Refused> {

@@ -108,6 +108,27 @@ impl State<'_> {
         self.0.range(from, to, limit)
     }
 
+    /// Emits an event, which consumers get in order and without gaps. Like a write, it counts only if the run succeeds. The
+    /// replica adds the caller, the time and the position. Only a module can emit, from cluster version 4 on.
+    ///
+    /// # Errors
+    /// When `kind` does not have the form of an application's [name](crate::Application::NAME), the data has more than 64 KiB
+    /// as JSON, or no fuel is left.
+    pub fn emit<T: Serialize + ?Sized>(&mut self, kind: &str, data: &T) -> Result<(), Refused> {
+        let data = serde_json::to_string(data)
+            .map_err(|_| format!("the event {kind} cannot be written as JSON"))?;
+        self.0.emit(kind, &data)
+    }
+
+    /// Removes up to `count` of the events of earlier runs, the oldest first. Nothing else removes any. A consumer that has
+    /// not read them yet gets an error.
+    ///
+    /// # Errors
+    /// When no fuel is left. It costs as much as `count` deletes.
+    pub fn forget_events(&mut self, count: u32) -> Result<(), Refused> {
+        self.0.forget_events(count)
+    }
+
     /// The height of the block that executes the call; for a query, that of the last block.
     #[must_use]
     pub fn height(&self) -> u64 {
@@ -115,7 +136,8 @@ impl State<'_> {
     }
 
     /// The time of that block, milliseconds since 1970. It never goes back. The block's proposer chose it, so it is only
-    /// as exact as the cluster's limit `clock_window_ms` demands.
+    /// as exact as the cluster's limit `clock_window_ms` demands. A query that is not ordered gets its client's time, if
+    /// that is later.
     #[must_use]
     pub fn time_ms(&self) -> u64 {
         self.0.time_ms()
@@ -142,7 +164,7 @@ impl State<'_> {
     }
 }
 
-fn decode<T: DeserializeOwned>(key: &str, value: &[u8]) -> Result<T, Refused> {
+pub(crate) fn decode<T: DeserializeOwned>(key: &str, value: &[u8]) -> Result<T, Refused> {
     serde_json::from_slice(value)
         .map_err(|_| format!("the value of the key {key} is not of the expected type").into())
 }

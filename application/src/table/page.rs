@@ -1,0 +1,152 @@
+//! Reading the rows of a table by an index. Parsing would take most of a query's fuel, so a page only copies them.
+
+use super::{IndexValue, Table, end_of, successor};
+use crate::state::decode;
+use crate::{Json, Refused, State};
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::value::{RawValue, to_raw_value};
+use std::fmt;
+use std::marker::PhantomData;
+use std::ops::RangeInclusive;
+
+/// Rows of a [`Table`] for a reply. Its JSON is `{"rows": [{"id": …, "row": …}, …], "next": …}`.
+#[derive(Serialize)]
+#[serde(bound = "")]
+pub struct Page<T> {
+    rows: Vec<Listed<Box<RawValue>>>,
+    next: Option<String>,
+    #[serde(skip)]
+    row: PhantomData<T>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Listed<T> {
+    id: String,
+    row: T,
+}
+
+impl<T: Json> Table<T> {
+    /// The first `limit` rows with this value in an index, in the order of their ids. `after` is the [`next`](Page::next) of the
+    /// page before.
+    ///
+    /// # Errors
+    /// When the table has no such index, [`Self::reindex`] has not finished it, `limit` is 0, or no fuel is left.
+    pub fn page(
+        &self,
+        state: &State<'_>,
+        index: &str,
+        value: impl Into<IndexValue>,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<Page<T>, Refused> {
+        let value = value.into();
+        self.read_page(state, index, [&value, &value], after, limit)
+    }
+
+    /// As [`Self::page`], for all numbers of a range, the lowest first.
+    ///
+    /// # Errors
+    /// As [`Self::page`].
+    pub fn page_between(
+        &self,
+        state: &State<'_>,
+        index: &str,
+        numbers: RangeInclusive<u64>,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<Page<T>, Refused> {
+        let (first, last) = numbers.into_inner();
+        self.read_page(state, index, [&first.into(), &last.into()], after, limit)
+    }
+
+    fn read_page(
+        &self,
+        state: &State<'_>,
+        index: &str,
+        [IndexValue(first), IndexValue(last)]: [&IndexValue; 2],
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<Page<T>, Refused> {
+        self.require_built(state, index)?;
+        if limit == 0 {
+            return Err("a page has at least one row".into());
+        }
+        let prefix = self.index_prefix(index);
+        // The caller chooses `after`, which must not lead to the rows of another value.
+        let after = after.map(|it| successor(&[&prefix, it].concat())).unwrap_or_default();
+        let from = after.max([&prefix, first, "/"].concat().into_bytes());
+        let to = end_of(&[&prefix, last, "/"].concat());
+        let entries = state.range_bytes(&from, Some(&to), limit.saturating_add(1))?;
+        let damaged = || Refused::new(format!("the index {index} of {} is damaged", self.name));
+        let (mut rows, mut next) = (Vec::with_capacity(entries.len()), None);
+        for (key, _) in entries.iter().take(limit) {
+            let place = str::from_utf8(&key[prefix.len()..]).map_err(|_| damaged())?;
+            let id = &place[place.bytes().position(|it| it == b'/').ok_or_else(damaged)? + 1..];
+            let row = state.get_bytes(self.row_key(id).as_bytes())?.and_then(as_json);
+            rows.push(Listed { id: id.to_owned(), row: row.ok_or_else(damaged)? });
+            next = Some(place);
+        }
+        let next = next.filter(|_| entries.len() > limit).map(str::to_owned);
+        Ok(Page { rows, next, row: PhantomData })
+    }
+}
+
+impl<T: Json> Page<T> {
+    /// The ids of its rows.
+    pub fn ids(&self) -> impl Iterator<Item = &str> {
+        self.rows.iter().map(|it| it.id.as_str())
+    }
+
+    /// Parses its rows, and returns each with its id.
+    ///
+    /// # Errors
+    /// When one is not a `T`.
+    pub fn rows(&self) -> Result<Vec<(&str, T)>, Refused> {
+        let parsed =
+            self.rows.iter().map(|it| Ok((&it.id[..], decode(&it.id, it.row.get().as_bytes())?)));
+        parsed.collect()
+    }
+
+    /// The value of `after` for the next page; `None` if this is the last one.
+    #[must_use]
+    pub fn next(&self) -> Option<&str> {
+        self.next.as_deref()
+    }
+}
+
+/// This goes through `T`, because serde cannot read unparsed JSON inside an enum that is `untagged`.
+impl<'de, T: Json> Deserialize<'de> for Page<T> {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        #[derive(Deserialize)]
+        struct Parsed<T> {
+            rows: Vec<Listed<T>>,
+            next: Option<String>,
+        }
+        let Parsed::<T> { rows, next } = Parsed::deserialize(from)?;
+        let rows =
+            rows.into_iter().map(|Listed { id, row }| Ok(Listed { id, row: to_raw_value(&row)? }));
+        let rows = rows.collect::<serde_json::Result<_>>().map_err(D::Error::custom)?;
+        Ok(Self { rows, next, row: PhantomData })
+    }
+}
+
+impl<T> Clone for Page<T> {
+    fn clone(&self) -> Self {
+        Self { rows: self.rows.clone(), next: self.next.clone(), row: PhantomData }
+    }
+}
+
+impl<T> fmt::Debug for Page<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Page").field("rows", &self.rows).field("next", &self.next).finish()
+    }
+}
+
+fn as_json(row: Vec<u8>) -> Option<Box<RawValue>> {
+    let row = String::from_utf8(row).ok()?;
+    #[cfg(target_arch = "wasm32")]
+    return Some(conclave_guest::row_as_json(row));
+    #[cfg(not(target_arch = "wasm32"))]
+    RawValue::from_string(row).ok()
+}
