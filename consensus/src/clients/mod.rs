@@ -9,11 +9,13 @@
 //! | [`account`]   | a request and its result, whole, as every view shows them                  |
 //! | [`lock`]      | locks as a recipe of calls, with fencing tokens that are checked offline   |
 //! | [`sealing`]   | how clients encrypt values, and how owners choose who can read them        |
+//! | [`events`]    | the events of an application, as one stream without gaps                   |
 //! | [`call_json`] | calls and their results as JSON                                            |
 
 pub mod account;
 pub mod call_json;
 pub mod client;
+pub mod events;
 pub mod frames;
 pub mod lock;
 pub mod receipt;

@@ -24,7 +24,7 @@ use conclave_crypto::{mistake, reached};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// A client's turn ends after a question whose queries of applications used this much fuel.
+/// An organization's turn ends after a question whose queries of applications used this much fuel.
 const TURN_FUEL: u64 = 100_000;
 
 /// A task for the ledger's owner, which handles its tasks in the order in which they were given.
@@ -529,10 +529,15 @@ impl<S: Storage, M: StateMachine, C> LedgerHost<S, M, C> {
         Ok(ReadOutput::Batch { read, found, reads, charge })
     }
 
-    /// Lets all other clients read after a long query, so that one client's queries do not hold them up for seconds.
+    /// Lets all other organizations read after a long query. Turns of clients are not enough, since an organization can add as
+    /// many as it likes. All owners count as one. Within an organization, this client's reads go last.
     fn take_turns(&self, client: &ClientId, fuel: u64) {
         if fuel >= TURN_FUEL {
-            self.reads.end_turn(client, self.executor.height());
+            let (registry, height) = (self.executor.registry(), self.executor.height());
+            let organization = |key: &ClientId| registry.client(key).map(|it| &it.organization);
+            let own = organization(client);
+            self.reads.end_turn(client, height);
+            self.reads.end_turn_of(|key| organization(key) == own, height);
         }
     }
 }

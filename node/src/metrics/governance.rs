@@ -3,6 +3,7 @@
 use super::gauge;
 use conclave_consensus::common::roster::{Roster, Stage};
 use conclave_consensus::execution::governance::Governance;
+use conclave_consensus::execution::registry;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
@@ -45,7 +46,7 @@ impl GovernanceMetrics {
     }
 
     /// Takes over a roster, and the state of governance if the cluster has switched.
-    pub(crate) fn show(&self, roster: &Roster, governance: Option<&Governance>) {
+    pub(crate) fn show(&self, roster: &Roster, registry: &registry::Registry) {
         let set = |metric: &Gauge, count: usize| metric.set(gauge(count as u64));
         let observers = roster.learners.iter().filter(|it| it.stage == Stage::Observing).count();
         self.version.set(i64::from(roster.configuration.version.0));
@@ -54,8 +55,9 @@ impl GovernanceMetrics {
         set(&self.learners, roster.learners.len() - observers);
         set(&self.observers, observers);
         let none = Governance::default();
-        let Governance { proposals, pending, ownerships, .. } = governance.unwrap_or(&none);
-        set(&self.proposals, proposals.len());
+        let Governance { proposals, pending, ownerships, .. } =
+            registry.governance().unwrap_or(&none);
+        set(&self.proposals, proposals.len() + registry.extended_proposals().open.len());
         set(&self.changes, pending.len());
         set(&self.owners, ownerships.values().filter(|it| it.owner.is_some()).count());
         set(&self.owner_notices, ownerships.values().filter(|it| it.waiting.is_some()).count());

@@ -302,7 +302,7 @@ impl<M: Send + 'static> ExecutorThread<M> {
             tracing::info!(epoch, %version, voters, "the cluster has another configuration");
         }
         metrics.quorum.set(gauge(members.quorum() as u64));
-        metrics.governance.show(roster, registry.governance());
+        metrics.governance.show(roster, registry);
         let peers = roster.replicas().into_iter().filter(|peer| peer.id != self.shared.replica);
         peers.for_each(|peer| metrics.add_peer(peer.id));
         self.home.send(HomeEvent::Changed);

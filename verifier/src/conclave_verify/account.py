@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from . import governance_shapes, seal_shapes, store_shapes
+from . import extended_shapes, governance_shapes, store_shapes
 from .encoding import Reader
 from .errors import NotProvenError
 from .request import Tag, tag_of
@@ -16,7 +16,7 @@ REQUESTS: Kinds = {
     Tag.STORE_CALL: ("StoreCall", store_shapes.STORE_CALL),
     Tag.EXPIRY_VOTE: ("LeaseVote", store_shapes.LEASE_VOTE),
     Tag.APPLICATION: ("Application", store_shapes.APPLICATION_REQUEST),
-    Tag.EXTENDED_GOVERNANCE: ("ExtendedGovernance", seal_shapes.OPERATION),
+    Tag.EXTENDED_GOVERNANCE: ("ExtendedGovernance", extended_shapes.OPERATION),
 }
 """The name and the shape of the operations that have each tag."""
 
@@ -25,7 +25,7 @@ ANSWERS: Kinds = {
     Tag.GOVERNANCE: ("Governance", governance_shapes.REPLY),
     Tag.STORE_CALL: ("StoreCall", store_shapes.STORE_REPLY),
     Tag.APPLICATION: ("Application", store_shapes.APPLICATION_ANSWER),
-    Tag.EXTENDED_GOVERNANCE: ("ExtendedGovernance", seal_shapes.REPLY),
+    Tag.EXTENDED_GOVERNANCE: ("ExtendedGovernance", extended_shapes.REPLY),
 }
 """The same for answers."""
 

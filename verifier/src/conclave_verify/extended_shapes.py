@@ -1,6 +1,7 @@
-"""The encoded operations and replies of extended governance, which seals prefixes."""
+"""The encoded operations and replies of extended governance, which seals and configures."""
 
-from .shapes import OneOf, Shape
+from .governance_shapes import CLOSING, proposal_of
+from .shapes import Map, OneOf, Shape
 
 _RECIPIENT: Shape = {
     "algorithm": "u8",
@@ -28,6 +29,9 @@ OPERATION = OneOf(
     ListSeals=None,
     ShowGeneration={"prefix": "text", "number": "u32"},
     CheckPrefix={"prefix": "text", "organization": "text"},
+    Propose=OneOf(Configure={"application": "text", "setup": "text"}),
+    ListProposals=None,
+    ListEventPrefixes=None,
 )
 
 _SEAL: Shape = {
@@ -61,4 +65,9 @@ REPLY = OneOf(
     Done=None,
     Seals={"changed": "u64", "prefixes": [_SEAL], "keys": [_NEWEST_KEY]},
     Generation=_GENERATION,
+    Proposals={
+        "open": [proposal_of("bytes")],
+        "closed": [{"proposal": proposal_of("bytes"), "closing": CLOSING, "at": "u64"}],
+    },
+    EventPrefixes=Map("text", "text"),
 )

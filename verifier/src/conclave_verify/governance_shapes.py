@@ -75,7 +75,7 @@ OPERATION = OneOf(
     ListNames=["key"],
 )
 
-_CLOSING = names("Passed", "Withdrawn", "Expired", "Void", "Failed")
+CLOSING = names("Passed", "Withdrawn", "Expired", "Void", "Failed")
 _DENIAL = OneOf(
     Malformed=None,
     NotAuthorized=None,
@@ -96,7 +96,7 @@ _DENIAL = OneOf(
     UnknownOrganization="text",
     UnknownClient=None,
     UnknownProposal=None,
-    Closed=_CLOSING,
+    Closed=CLOSING,
     VotedTwice=None,
     NotVoted=None,
     TooManyProposals="u32",
@@ -149,14 +149,21 @@ _CONFIGURATION: Shape = {
     "members_digest": "hash",
     "shortest_timeout_ms": "u64",
 }
-_PROPOSAL: Shape = {
-    "id": "hash",
-    "motion": _MOTION,
-    "proposer": "key",
-    "approvals": ["key"],
-    "has_evidence": "bool",
-    "expires": "u64",
-}
+
+
+def proposal_of(motion: Shape) -> Shape:
+    """Return the shape of a proposal with such a motion."""
+    return {
+        "id": "hash",
+        "motion": motion,
+        "proposer": "key",
+        "approvals": ["key"],
+        "has_evidence": "bool",
+        "expires": "u64",
+    }
+
+
+_PROPOSAL = proposal_of(_MOTION)
 _OWNERSHIP: Shape = {
     "owner": Maybe("key"),
     "last_notice": "u64",
@@ -179,7 +186,7 @@ _STATE: Shape = {
         {"member": _MEMBER, "seating": _SEATING, "concentrates": "bool", "expires": Maybe("u64")},
     ),
     "proposals": [_PROPOSAL],
-    "closed": [{"proposal": _PROPOSAL, "closing": _CLOSING, "at": "u64"}],
+    "closed": [{"proposal": _PROPOSAL, "closing": CLOSING, "at": "u64"}],
     "pending": [{"number": "u64", "step": _STEP}],
     "pending_count": "u64",
     "leavers": [_MEMBER],

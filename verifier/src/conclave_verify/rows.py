@@ -72,7 +72,7 @@ class Rows:
     def _registry(self, name: str, key: bytes, request: Request) -> bytes:
         require(
             request.outcome.answer is not None
-            and tag_of(request.outcome.answer) != Tag.EXTENDED_GOVERNANCE
+            and tag_of(request.outcome.answer) not in (Tag.GOVERNANCE, Tag.EXTENDED_GOVERNANCE)
             and request.tag not in (Tag.GOVERNANCE, Tag.EXPIRY_VOTE),
             f"the row `{name}` does not belong to its request",
         )

@@ -208,7 +208,11 @@ impl Answered<'_> {
         // A map decodes alike whatever the order of its entries is, so only the encoding that replicas write counts.
         let reply = governance::Reply::decode(bytes).filter(|reply| reply.encode() == bytes);
         (reply.map(Self::Governance))
-            .or_else(|| extended::Reply::decode(bytes).map(Self::ExtendedGovernance))
+            .or_else(|| {
+                extended::Reply::decode(bytes)
+                    .filter(|it| it.encode() == bytes)
+                    .map(Self::ExtendedGovernance)
+            })
             .or_else(|| applications::Answer::decode(bytes).map(Self::Application))
             .or_else(|| kv::Answer::decode(bytes).ok().map(Self::Transaction))
     }

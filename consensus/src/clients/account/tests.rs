@@ -1,5 +1,6 @@
 use super::*;
 use crate::common::types::ReplicaId;
+use crate::common::types::{ClientId, Timestamp};
 use crate::execution::applications::Write;
 use crate::execution::governance::{Denial, Deployment, Deployments, Motion};
 use crate::execution::kv::call::{
@@ -51,6 +52,19 @@ fn samples() -> Vec<[Vec<u8>; 2]> {
     };
     let deployment = || Deployment { prefix: "a/".into(), version: Some(1), suspended: false };
     let deployments = Deployments([("a".into(), deployment()), ("B".into(), deployment())].into());
+    let setup = extended::Motion::Configure { application: "a".into(), setup: "{}".into() };
+    let proposal = governance::Proposal {
+        id: Digest::ZERO,
+        motion: (&setup).into(),
+        proposer: ClientId::from_bytes([1; 32]),
+        approvals: [].into(),
+        has_evidence: false,
+        expires: Timestamp(7),
+    };
+    let closed =
+        vec![governance::Closed { proposal, closing: governance::Closing::Void, at: Timestamp(1) }];
+    let proposals = extended::Proposals { open: Vec::new(), closed };
+    let event_prefixes = governance::EventPrefixes([("a".into(), "a.events/".into())].into());
     let writes = vec![Write { key: b"bank/a".to_vec(), put: Some((2, b"70".to_vec().into())) }];
     vec![
         transaction(
@@ -75,6 +89,18 @@ fn samples() -> Vec<[Vec<u8>; 2]> {
         [
             governance::Operation::ListApplications.encode(),
             governance::Reply::Applications(deployments).encode(),
+        ],
+        [
+            extended::Operation::Propose(setup).encode(),
+            governance::Reply::Voted { proposal: Digest::ZERO, votes: 1, quorum: 3 }.encode(),
+        ],
+        [
+            extended::Operation::ListProposals.encode(),
+            extended::Reply::Proposals(proposals).encode(),
+        ],
+        [
+            extended::Operation::ListEventPrefixes.encode(),
+            extended::Reply::EventPrefixes(event_prefixes).encode(),
         ],
         [
             call("bank#7", r#"{"to":"x"}"#),

@@ -88,8 +88,12 @@ impl Receipt {
         let outcome = wire::decode(&self.result, wire::FRAME_BYTES_MAX);
         let governs = self.request.has_tag(tagged::GOVERNANCE) && !mistake!("vote-of-a-client");
         // Before cluster version 4 such a request was a client's malformed transaction, so only its result tells.
-        let seals = |result| tagged::body(tagged::EXTENDED_GOVERNANCE, result).is_some();
-        matches!(&outcome, Ok(Outcome::Executed(result)) if !seals(result))
+        let is_extended = |result| {
+            let is_tagged = |tag| tagged::body(tag, result).is_some();
+            self.request.has_tag(tagged::EXTENDED_GOVERNANCE)
+                && (is_tagged(tagged::EXTENDED_GOVERNANCE) || is_tagged(tagged::GOVERNANCE))
+        };
+        matches!(&outcome, Ok(Outcome::Executed(result)) if !is_extended(result))
             && !governs
             && !self.request.has_tag(tagged::LEASES)
     }

@@ -72,6 +72,11 @@ pub enum Cause {
         "the stored value does not decrypt, because its writer damaged it or moved it from another key"
     )]
     Damaged,
+    /// An input is to be wrapped for a prefix that has no seal.
+    #[error(
+        "it is not sealed, so nothing can be wrapped for it; `conclave sealed list` shows those that are"
+    )]
+    NotSealed,
 }
 
 impl Cause {

@@ -2,6 +2,7 @@
 
 use super::Entropy;
 use super::error::{Cause, SealError};
+use super::inputs::Wrapped;
 use crate::common::types::Sequence;
 use crate::execution::governance::extended::Operation;
 use crate::execution::governance::seals::{Generation, Seal, Seals, is_signed_by};
@@ -10,6 +11,7 @@ use conclave_crypto::digest::Digest;
 use conclave_crypto::envelope::{self, Envelope, Opening, Secret};
 use conclave_crypto::mistake;
 use conclave_crypto::signature::Signed;
+use data_encoding::HEXLOWER;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -244,6 +246,38 @@ impl Keyring {
             }
         };
         Err(cause.under(&seal.prefix))
+    }
+
+    /// Encrypts an input of a call for the recipients of a prefix. Nothing may be [missing](Self::missing_to_write).
+    ///
+    /// # Errors
+    /// As [`Self::secrets_to_write`], and if the prefix is not sealed.
+    pub fn wrap(
+        &self,
+        prefix: &str,
+        (by, about): (&str, &str),
+        opening: &Opening,
+    ) -> Result<Wrapped, SealError> {
+        let secrets =
+            self.secrets_to_write(prefix.as_bytes())?.ok_or(Cause::NotSealed.under(prefix))?;
+        let secret = secrets.last().ok_or(Cause::Unproven.under(prefix))?;
+        let sealed = HEXLOWER.encode(&secret.encrypt(&opening.call_commitment(by, about), opening));
+        Ok(Wrapped {
+            prefix: prefix.to_owned(),
+            by: by.to_owned(),
+            about: about.to_owned(),
+            sealed,
+        })
+    }
+
+    /// Decrypts an input; `None` if the client lacks the key, or it does not fit its commitment. Nothing may be
+    /// [missing](Self::missing_to_read).
+    #[must_use]
+    pub fn open_wrapped(&self, wrapped: &Wrapped) -> Option<Opening> {
+        let (bytes, seal) = (wrapped.bytes()?, self.list.over(wrapped.prefix.as_bytes())?);
+        let envelope = Envelope::parse(&bytes)?;
+        let secret = self.chains.get(&seal.prefix)?.secret(envelope.secret)?;
+        envelope.decrypt(secret, |opening| opening.call_commitment(&wrapped.by, &wrapped.about))
     }
 
     /// Checks a value that is to be sent as it is.

@@ -6,10 +6,12 @@
 //! cluster and keeps the files.
 //!
 //! [`announced_seals`](super::client::announced_seals) decides whether the keyring's list is current, and a
-//! [`Disclosure`](super::receipt::Disclosure) proves one value to a third party.
+//! [`Disclosure`](super::receipt::Disclosure) proves one value to a third party. [`inputs`] are sealed values in calls of
+//! applications.
 
 mod draft;
 mod error;
+pub mod inputs;
 mod keyring;
 
 pub use draft::Draft;

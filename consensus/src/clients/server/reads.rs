@@ -101,9 +101,14 @@ impl<C> Reads<C> {
 
     /// Puts the reads of a client that may run at this height behind those of all other clients.
     pub fn end_turn(&self, client: &ClientId, height: Sequence) {
+        self.end_turn_of(|it| it == client, height);
+    }
+
+    /// As [`Self::end_turn`], for a group of clients.
+    pub(crate) fn end_turn_of(&self, is_in_group: impl Fn(&ClientId) -> bool, height: Sequence) {
         let Waiting { due, next, .. } = &mut *self.lock();
         let runnable = due.iter().take_while(|((from, _), _)| *from <= height);
-        let own = runnable.filter(|(_, read)| read.client == *client).map(|(place, _)| *place);
+        let own = runnable.filter(|(_, read)| is_in_group(&read.client)).map(|(place, _)| *place);
         for place in Vec::from_iter(own) {
             let token = *next;
             *next = ReadToken(token.0.wrapping_add(1));

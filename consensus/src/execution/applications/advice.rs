@@ -1,10 +1,12 @@
-//! Questions that help people to get a call or a deployment right.
+//! Questions that help people to get a call or a deployment right, and queries that bring their own time.
 //!
 //! They are never ordered: the answers quote libraries and depend on a replica's program, so no ledger may hold them.
 
 use super::Failure;
+use crate::common::types::Timestamp;
 use crate::common::{tagged, wire};
 use crate::execution::governance::Deploy;
+use conclave_application::host::Emitted;
 use conclave_application::{Forms, Input};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
@@ -28,6 +30,29 @@ pub enum Inquiry {
         /// The key below which the range ends.
         to: Option<ByteBuf>,
     },
+    /// A query at the client's time, unless the last block's is later. Otherwise no deadline would pass on a quiet cluster. Its
+    /// answer is not [`Advice`], but that of any query. Clients send it from cluster version 4 on, like the next two.
+    Query {
+        /// The application.
+        application: String,
+        /// The input.
+        json: String,
+        /// The client's time.
+        time: Timestamp,
+    },
+    /// Tries a call, a query or a configuration at such a time, and changes nothing. Only owners try a configuration.
+    DryRun {
+        /// The application.
+        application: String,
+        /// The function: [`Input::Setup`] stands for `configure`.
+        input: Input,
+        /// Its input.
+        json: String,
+        /// The client's time.
+        time: Timestamp,
+    },
+    /// Whether a module with events could be deployed like this, for an owner who rehearses it.
+    CheckEvents(Deploy),
 }
 
 /// The answer to an [`Inquiry`].
@@ -44,6 +69,35 @@ pub enum Advice {
     Rehearsed(Result<(), (Failure, Option<String>)>),
     /// Keys and values, and whether the range has more.
     Rows(Vec<(ByteBuf, ByteBuf)>, bool),
+    /// The result of a dry run.
+    DryRun(DryRun),
+}
+
+/// All that a run would do now. It has no versions and no positions, on which replicas at different heights would disagree.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct DryRun {
+    /// The reply as JSON, or why nothing would change.
+    pub reply: Result<String, Failure>,
+    /// Each key that it would write, with the application's prefix, and its value; `None` for a delete.
+    pub writes: Vec<(ByteBuf, Option<ByteBuf>)>,
+    /// The events that it would emit.
+    pub events: Vec<Emitted>,
+    /// The most events that it would forget.
+    pub forgotten: u64,
+    /// The fuel that it used.
+    pub fuel: u64,
+    /// The fuel that it was allowed.
+    pub fuel_max: u64,
+    /// The message of its panic, or why its input is malformed; empty if there is none.
+    pub remark: String,
+}
+
+impl From<Failure> for DryRun {
+    fn from(failure: Failure) -> Self {
+        let (writes, events, remark) = (Vec::new(), Vec::new(), String::new());
+        Self { reply: Err(failure), writes, events, forgotten: 0, fuel: 0, fuel_max: 0, remark }
+    }
 }
 
 impl Inquiry {

@@ -1,39 +1,102 @@
-//! The fuel that the calls of one block share.
+//! The limits on the work of one organization's calls, so that the requests of others do not wait long behind them.
+//!
+//! From cluster version 4 on, a call adds its fuel to its organization's *debt*, and each block repays a part. A budget for each
+//! block, as earlier versions have it, is not enough: it has to allow one longest call, so every block that waits to be executed
+//! can hold one. Clients have no limits of their own, because an organization can add as many as it likes.
+//!
+//! | row of `coordination`       | value                                     |
+//! |-----------------------------|-------------------------------------------|
+//! | `d`, an organization's name | a height, and its debt after that block   |
 
+use crate::common::types::Sequence;
 use crate::common::version::ClusterVersion;
+use crate::common::wire;
+use crate::execution::ledger::parse;
+use crate::execution::state_machine::StateView;
+use crate::execution::storage::{StorageError, Table};
 use conclave_application::fuel::CALL_MAX;
 use conclave_crypto::mistake;
 use std::collections::BTreeMap;
 
-/// The fuel of one organization in one block. It lasts for a full block of calls that change a few rows each, and is
-/// small enough that the blocks in flight do not hold up the requests of others for long.
+/// The fuel of one organization in one block, before cluster version 4.
 pub const ORGANIZATION_FUEL_MAX: u64 = 4 * CALL_MAX;
 
-/// From cluster version 3 on, a call's fuel beyond this counts [`LONG_CALL_WEIGHT`] times against its organization. So
+/// In cluster version 3, a call's fuel beyond this counts [`LONG_CALL_WEIGHT`] times against its organization. So
 /// a block still takes hundreds of ordinary calls, but only one of the longest, and others wait less for it.
 const ORDINARY_CALL: u64 = CALL_MAX / 10;
 const LONG_CALL_WEIGHT: u64 = 4;
 
-/// The fuel that each organization has used in a block. Clients have no budgets of their own, because an organization
-/// can add as many as it likes.
-#[derive(Debug, Default)]
-pub(crate) struct BlockFuel(BTreeMap<String, u64>);
+/// An organization's calls are busy while its debt exceeds this.
+pub const DEBT_MAX: u64 = 30_000_000;
+
+/// The debt that each block repays for each organization.
+pub const REPAID_PER_BLOCK: u64 = 10_000_000;
+
+/// The fuel that counts against each organization during one block.
+#[derive(Debug)]
+pub(crate) struct BlockFuel {
+    version: ClusterVersion,
+    height: Sequence,
+    used: BTreeMap<String, u64>,
+}
 
 impl BlockFuel {
-    /// Whether a whole call's fuel is left. No call runs with less, so its result never depends on its neighbours.
-    pub(crate) fn suffices(&self, organization: &str) -> bool {
-        let used = self.0.get(organization).copied().unwrap_or(0);
-        used + CALL_MAX <= ORGANIZATION_FUEL_MAX || mistake!("organization-fuel-unlimited")
+    pub(crate) fn new(version: ClusterVersion, height: Sequence) -> Self {
+        Self { version, height, used: BTreeMap::new() }
     }
 
-    /// Charges for a call, whether it failed or not.
-    pub(crate) fn charge(&mut self, organization: &str, fuel: u64, version: ClusterVersion) {
-        let beyond =
-            if version >= ClusterVersion::THIRD { fuel.saturating_sub(ORDINARY_CALL) } else { 0 };
-        let fuel = fuel + (LONG_CALL_WEIGHT - 1) * beyond;
-        match self.0.get_mut(organization) {
-            Some(used) => *used += fuel,
-            None => _ = self.0.insert(organization.to_owned(), fuel),
+    /// Whether this organization's next call may run. It then gets its whole fuel, so its result never depends on its neighbours.
+    pub(crate) fn suffices(
+        &mut self,
+        view: &dyn StateView,
+        organization: &str,
+    ) -> Result<bool, StorageError> {
+        let limit = if self.has_debts() { DEBT_MAX } else { ORGANIZATION_FUEL_MAX - CALL_MAX };
+        let used = match self.used.get(organization) {
+            Some(used) => *used,
+            None => {
+                let debt = self.debt(view, organization)?;
+                *self.used.entry(organization.to_owned()).or_insert(debt)
+            }
+        };
+        Ok(used <= limit || mistake!("organization-fuel-unlimited"))
+    }
+
+    /// Charges for a call that [`Self::suffices`] has admitted, whether it failed or not.
+    pub(crate) fn charge(&mut self, organization: &str, fuel: u64) {
+        let is_weighted = self.version == ClusterVersion::THIRD;
+        let beyond = if is_weighted { fuel.saturating_sub(ORDINARY_CALL) } else { 0 };
+        let used = self.used.get_mut(organization).expect("the call was admitted");
+        *used += fuel + (LONG_CALL_WEIGHT - 1) * beyond;
+    }
+
+    /// Stores the debts that the next block does not repay. An older row says no more than that.
+    pub(crate) fn finish(self, view: &mut dyn StateView) {
+        let is_kept = self.has_debts() && !mistake!("debt-ends-with-its-block");
+        for (organization, debt) in self.used.iter().filter(|_| is_kept) {
+            if *debt > REPAID_PER_BLOCK {
+                view.set(
+                    Table::Coordination,
+                    row_key(organization),
+                    Some(wire::encode(&(self.height, debt))),
+                );
+            }
         }
     }
+
+    fn has_debts(&self) -> bool {
+        self.version >= ClusterVersion::FOURTH || mistake!("debt-before-switch")
+    }
+
+    /// The organization's debt at the beginning of this block.
+    fn debt(&self, view: &dyn StateView, organization: &str) -> Result<u64, StorageError> {
+        let key = row_key(organization);
+        let Some(row) = view.get(Table::Coordination, &key)? else { return Ok(0) };
+        let (height, debt): (Sequence, u64) = parse(Table::Coordination, &key, &row)?;
+        Ok(debt.saturating_sub(REPAID_PER_BLOCK.saturating_mul(self.height.0 - height.0)))
+    }
+}
+
+fn row_key(organization: &str) -> Vec<u8> {
+    [b"d", organization.as_bytes()].concat()
 }

@@ -6,13 +6,14 @@
 //!
 //! A client's [`Request`] is a call or a query. `running` executes it on the rows under the prefix, and writes the
 //! changes through a [`Writer`](super::kv::Writer), like those of any other request. The [`Answer`] lists them.
-//! `BlockFuel` bounds the work of each organization in a block, and [`Activity`] shows other threads which code runs.
+//! A module's `events` are rows too. `BlockFuel` bounds the work of each organization, and [`Activity`] shows other threads which code runs.
 //!
 //! `docs/internals/application-rules.md` has the rules and their reasons, and `registry/tests/applications.rs` their tests.
 
 mod activity;
 mod advice;
 mod builds;
+mod events;
 mod fuel;
 mod guard;
 mod idempotency;
@@ -20,10 +21,11 @@ mod message;
 mod running;
 
 pub use activity::{Activity, Running};
-pub use advice::{Advice, Inquiry};
+pub use advice::{Advice, DryRun, Inquiry};
 pub use builds::Build;
+pub use events::{BadEventId, EventHead, EventId, EventRecord};
 pub(crate) use fuel::BlockFuel;
-pub use fuel::ORGANIZATION_FUEL_MAX;
+pub use fuel::{DEBT_MAX, ORGANIZATION_FUEL_MAX, REPAID_PER_BLOCK};
 pub(crate) use guard::refusal_of_trespass;
 pub use idempotency::IDEMPOTENCY_MS;
 pub(crate) use idempotency::KeyedCall;

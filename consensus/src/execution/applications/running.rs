@@ -1,14 +1,18 @@
 //! Running an application's code on the rows under its prefix.
 
+use super::events::{self, Origin};
 use super::{Activity, Answer, Failure, Running, Write};
-use crate::common::membership::{ClientEntry, Limits, Role};
-use crate::common::types::{ClientId, Sequence, Timestamp};
-use crate::execution::governance::Governance;
+use crate::common::configuration::Configuration;
+use crate::common::membership::{ClientEntry, Role};
+use crate::common::types::{ClientId, Timestamp};
+use crate::common::version::ClusterVersion;
+use crate::execution::governance::{EventPrefixes, Governance};
 use crate::execution::kv::{Row, Writer, prefix_end};
+use crate::execution::sessions::RequestPosition;
 use crate::execution::state_machine::StateView;
 use crate::execution::storage::{StorageError, Table, TableReader};
 use conclave_application::host::{
-    Code, Environment, Fault, Invocation, Rows, Run, Visitor, Writes,
+    Code, Environment, Fault, Function, Invocation, Report, Rows, Visitor,
 };
 use conclave_application::{Caller, Refused, fuel};
 use conclave_crypto::{mistake, reached};
@@ -18,11 +22,11 @@ use std::ops::ControlFlow;
 
 /// The place in the ledger and in the store at which an application runs.
 pub(crate) struct Site<'a> {
-    pub(crate) prefix: &'a [u8],
-    pub(crate) height: Sequence,
+    pub(crate) prefix: &'a str,
+    pub(crate) position: RequestPosition,
     pub(crate) timestamp: Timestamp,
     pub(crate) client: ClientId,
-    pub(crate) limits: &'a Limits,
+    pub(crate) configuration: &'a Configuration,
     pub(crate) governance: Option<&'a Governance>,
     pub(crate) activity: &'a Activity,
 }
@@ -50,18 +54,18 @@ impl Site<'_> {
         &self,
         view: &mut dyn StateView,
         program: Program<'_>,
-        invocation: Invocation<'_>,
+        function: Function<'_>,
     ) -> Result<(Answer, u64), StorageError> {
-        let run = self.try_out(&*view, program, invocation)?;
-        let reply = run.reply.map_err(Failure::from);
+        let report = self.try_out(&*view, program, function)?;
+        let (reply, fuel) = (report.run.reply.clone().map_err(Failure::from), report.run.fuel);
         let mut writes = Vec::new();
         if is_applied(&reply) {
-            writes = self.apply(view, run.writes)?;
+            writes = self.apply(view, report, function)?;
         }
         if mistake!("result-omits-application-writes") {
             writes.clear();
         }
-        Ok((Answer { writes, reply }, run.fuel))
+        Ok((Answer { writes, reply }, fuel))
     }
 
     /// Runs one function of an application, and changes nothing.
@@ -69,22 +73,26 @@ impl Site<'_> {
         &self,
         view: &dyn TableReader,
         program: Program<'_>,
-        invocation: Invocation<'_>,
-    ) -> Result<Run, StorageError> {
-        let environment = self.environment(invocation);
+        function: Function<'_>,
+    ) -> Result<Report, StorageError> {
+        let environment = self.environment(program, function);
         self.with_rows(view, |rows| match program {
-            Program::Native(code) => {
-                let Self { height, client, .. } = *self;
-                let running =
-                    Running { application: code.name, version: code.version, height, client };
-                Ok(self.activity.during(running, || code.run(rows, environment, invocation)))
-            }
+            Program::Native(code) => Ok(self.run_native(code, rows, environment, function)),
             // Its fuel ends it, so no watchdog has to know of it.
             Program::Module(module) => module
-                .run(rows, environment, invocation)
-                .map(|(run, _)| run)
+                .report(rows, environment, function)
                 .map_err(|error| interpreter_failed(module.name(), &error)),
         })?
+    }
+
+    /// The fuel of one run of this program.
+    pub(crate) fn fuel_max(&self, program: Program<'_>) -> u64 {
+        let has_more =
+            self.configuration.has(ClusterVersion::FOURTH) || mistake!("more-fuel-before-switch");
+        match program {
+            Program::Module(_) if has_more => fuel::MODULE_MAX,
+            Program::Module(_) | Program::Native(_) => fuel::CALL_MAX,
+        }
     }
 
     /// Lets a function read the rows under the prefix.
@@ -99,23 +107,57 @@ impl Site<'_> {
         rows.finish().map(|()| result)
     }
 
-    fn environment(&self, invocation: Invocation<'_>) -> Environment {
-        let is_unlimited =
-            matches!(invocation, Invocation::Check) || mistake!("call-fuel-unlimited");
+    fn run_native(
+        &self,
+        code: &Code,
+        rows: &dyn Rows,
+        environment: Environment,
+        function: Function<'_>,
+    ) -> Report {
+        let (height, client) = (self.position.height, self.client);
+        let running = Running { application: code.name, version: code.version, height, client };
+        let mut report = self.activity.during(running, || code.report(rows, environment, function));
+        // Replicas cannot see in advance whether native code emits, and so close no prefix for it.
+        if report.run.reply.is_ok() && has_events(&report) {
+            report.run.reply = Err(Refused::new("only a module can have events").into());
+        }
+        report
+    }
+
+    fn environment(&self, program: Program<'_>, function: Function<'_>) -> Environment {
+        let is_unlimited = matches!(function, Function::Invoke(Invocation::Check))
+            || mistake!("call-fuel-unlimited");
+        let limits = &self.configuration.limits;
         Environment {
-            height: self.height.0,
+            height: self.position.height.0,
             time_ms: self.timestamp.0,
-            key_bytes_max: (self.limits.key_bytes_max as usize).saturating_sub(self.prefix.len()),
-            value_bytes_max: self.limits.value_bytes_max as usize,
-            fuel: if is_unlimited { u64::MAX } else { fuel::CALL_MAX },
+            key_bytes_max: (limits.key_bytes_max as usize).saturating_sub(self.prefix.len()),
+            value_bytes_max: limits.value_bytes_max as usize,
+            fuel: if is_unlimited { u64::MAX } else { self.fuel_max(program) },
         }
     }
 
-    /// Writes the changes as one revision, and returns those that changed a key.
-    fn apply(&self, view: &mut dyn StateView, writes: Writes) -> Result<Vec<Write>, StorageError> {
-        let mut writer = Writer::new(view, self.height);
-        let mut changed = Vec::with_capacity(writes.len());
-        for (key, value) in writes {
+    /// Writes the events and the changes as one revision, and returns those that changed a key. The prefix of the events sorts
+    /// first.
+    fn apply(
+        &self,
+        view: &mut dyn StateView,
+        report: Report,
+        function: Function<'_>,
+    ) -> Result<Vec<Write>, StorageError> {
+        let (mut writer, mut changed) = (Writer::new(view, self.position.height), Vec::new());
+        if has_events(&report) {
+            let caller = if let Function::Invoke(Invocation::Call(caller, _)) = function {
+                Some((caller.organization.clone(), self.client))
+            } else {
+                None
+            };
+            let origin = Origin { position: self.position, time: self.timestamp, caller };
+            let prefix = EventPrefixes::beside(self.prefix);
+            changed =
+                events::write(&mut writer, &prefix, &origin, (report.forgotten, report.events))?;
+        }
+        for (key, value) in report.run.writes {
             let key = self.key(&key);
             let put = match value {
                 Some(value) => Some((writer.put(&key, &value, None)?, value.into())),
@@ -128,8 +170,9 @@ impl Site<'_> {
         Ok(changed)
     }
 
-    fn key(&self, relative: &[u8]) -> Vec<u8> {
-        [self.prefix, relative].concat()
+    /// The key in the store of one of the application's keys.
+    pub(crate) fn key(&self, relative: &[u8]) -> Vec<u8> {
+        [self.prefix.as_bytes(), relative].concat()
     }
 }
 
@@ -145,7 +188,7 @@ impl Rows for Prefixed<'_> {
     }
 
     fn visit(&self, from: &[u8], to: Option<&[u8]>, visitor: Visitor<'_>) -> Result<(), Refused> {
-        let prefix = self.site.prefix;
+        let prefix = self.site.prefix.as_bytes();
         let to = match to {
             Some(to) => Some(self.site.key(to)),
             None => prefix_end(prefix).filter(|_| !mistake!("application-range-without-end")),
@@ -207,6 +250,10 @@ pub(crate) fn caller(client: &ClientEntry) -> Option<Caller> {
         Role::Writer | Role::Reader => {}
     }
     Some(caller)
+}
+
+fn has_events(report: &Report) -> bool {
+    !report.events.is_empty() || report.forgotten > 0
 }
 
 /// Whether the writes of a run take effect. A transfer that debits and then fails must leave no debit.

@@ -1,14 +1,14 @@
-//! The executor's part in applications: calls, queries, deployments, and versions that this program lacks.
+//! The executor's part in applications: calls, queries, and versions that this program lacks.
 
 use super::Executor;
+use super::deploying::Sent;
 use super::leases::LeaseChanges;
-use crate::common::types::{ClientId, Sequence, Timestamp};
+use crate::common::types::{ClientId, Timestamp};
 use crate::common::version::ClusterVersion;
 use crate::execution::applications::{
     Activity, Answer, BlockFuel, Build, Failure, KeyedCall, Kind, Program, Request, Site, Version,
-    caller, interpreter_failed,
+    caller,
 };
-use crate::execution::governance::{Deploy, Operation, Reply};
 use crate::execution::kv::ANSWER_BYTES_MAX;
 use crate::execution::overlay::BlockView;
 use crate::execution::registry::Registry;
@@ -17,9 +17,7 @@ use crate::execution::state_machine::{Context, StateMachine};
 use crate::execution::storage::{Storage, StorageError, TableReader};
 use conclave_application::Applications;
 use conclave_application::host::Invocation;
-use conclave_crypto::digest::Digest;
 use conclave_crypto::{mistake, reached};
-use conclave_module::{LoadError, Module};
 use std::sync::Arc;
 
 impl<S: Storage, M: StateMachine> Executor<S, M> {
@@ -48,13 +46,12 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
     /// # Errors
     /// When the storage fails.
     pub fn broken_invariant(&self) -> Result<Option<String>, StorageError> {
-        let (block, nobody) =
-            ((self.tip.height, self.tip.timestamp), ClientId::from_bytes([0; 32]));
+        let by_nobody = self.at_tip(ClientId::from_bytes([0; 32]), Timestamp(0));
         for (name, deployment) in &self.registry.deployments().0 {
             let Some(code) = self.program_in_force(&*self.storage, name)? else { continue };
-            let site = self.site(&deployment.prefix, block, nobody);
+            let site = self.site(&deployment.prefix, by_nobody);
             let (answer, _) =
-                site.run(&mut BlockView::new(&*self.storage), code, Invocation::Check)?;
+                site.run(&mut BlockView::new(&*self.storage), code, Invocation::Check.into())?;
             if let Err(failure) = answer.reply {
                 return Ok(Some(format!("{name}: {failure}")));
             }
@@ -79,8 +76,8 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         operations: &[u8],
     ) -> Result<Vec<u8>, StorageError> {
         let organization = &context.client.organization;
-        // The fuel of a call keeps its answer below `ANSWER_BYTES_MAX`.
-        if !fuel.suffices(organization) || context.answer_bytes_max < ANSWER_BYTES_MAX {
+        // No run has an answer above `ANSWER_BYTES_MAX`.
+        if !fuel.suffices(view, organization)? || context.answer_bytes_max < ANSWER_BYTES_MAX {
             reached!("a call of an application is told that the block is busy");
             return Ok(Answer::from(Failure::Busy).encode());
         }
@@ -94,7 +91,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         {
             return Ok(Answer::from(refusal).encode());
         }
-        let (answer, used) = self.invoke(view, context, plain.or(request))?;
+        let (answer, used) = self.invoke(view, context, position, plain.or(request))?;
         // A refusal is remembered too, or a late copy could pay after its caller was told no.
         if let Some(keyed) = keyed
             && answer.reply.as_ref().err().is_none_or(Failure::is_of_application)
@@ -102,7 +99,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         {
             keyed.remember(view, position, context.timestamp)?;
         }
-        fuel.charge(organization, used, self.configuration().version);
+        fuel.charge(organization, used);
         Ok(answer.encode())
     }
 
@@ -111,125 +108,42 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         &self,
         view: &mut BlockView<'_, S>,
         context: &Context<'_>,
+        position: RequestPosition,
         request: Option<Request<'_>>,
     ) -> Result<(Answer, u64), StorageError> {
         let fail = |failure| Ok((Answer::from(failure), 0));
         let Some(Request { kind, application, json }) = request else {
             return fail(Failure::Malformed);
         };
-        let Some(deployment) = self.registry.deployments().0.get(application) else {
-            return fail(Failure::Unknown);
+        let (prefix, code) = match self.callable(&*view, application)? {
+            Ok(found) => found,
+            Err(failure) => return fail(failure),
         };
-        // The version in force is in the table: `absent_version` was asked before the block or the read.
-        let Some(code) = self.program_in_force(&*view, application)? else {
-            return fail(Failure::Unknown);
-        };
-        if deployment.suspended && !mistake!("suspended-application-runs") {
-            return fail(Failure::Suspended);
-        }
-        let block = (context.height, context.timestamp);
-        let site = self.site(&deployment.prefix, block, context.client.key);
+        let site = self.site(prefix, (context.client.key, position, context.timestamp));
         match kind {
-            Kind::Query => site.run(view, code, Invocation::Query(json)),
+            Kind::Query => site.run(view, code, Invocation::Query(json).into()),
             Kind::Call => match caller(context.client) {
-                Some(caller) => site.run(view, code, Invocation::Call(&caller, json)),
+                Some(caller) => site.run(view, code, Invocation::Call(&caller, json).into()),
                 None => fail(Failure::Reader),
             },
         }
     }
 
-    /// Whether this operation could run an application's `deploy`, whose answer may be large.
-    pub(super) fn may_deploy(&self, operation: &Operation) -> bool {
-        matches!(operation, Operation::Propose { motion, .. } if motion.deployment().is_some())
-            || matches!(operation, Operation::Approve(id) if self.registry.proposed_deployment(id).is_some())
-    }
-
-    /// Deploys an application if the vote with this reply was the last one that it needed. Returns the final reply.
-    pub(super) fn deploy_if_approved(
-        &mut self,
-        view: &mut BlockView<'_, S>,
-        (owner, reply): (ClientId, Reply),
-        (position, timestamp): (RequestPosition, Timestamp),
-    ) -> Result<Reply, StorageError> {
-        let Some((proposal, deploy, digest)) = self.approved_deployment(&reply) else {
-            return Ok(reply);
-        };
-        let (mut ran, vote) = (Some(position), (owner, timestamp));
-        let answer = if self.registry.finds_foreign_keys(&*view, &deploy)? {
-            ran = None;
-            Failure::PrefixHasKeys.into()
-        } else if let Some(bytes) = self.registry.proposed_module(&*view, &proposal)? {
-            self.deploy_module(view, &deploy, bytes, vote)?
-        } else {
-            self.deploy_native(view, &deploy, digest, vote)?
-        };
-        self.registry.conclude_deployment(
-            view,
-            timestamp,
-            proposal,
-            (ran, answer.reply.as_ref().err()),
-        );
-        Ok(Reply::Deployed { proposal, answer })
-    }
-
-    /// Only the last vote checks and translates a module, so that no single owner can keep the replicas busy with that.
-    fn deploy_module(
-        &mut self,
-        view: &mut BlockView<'_, S>,
-        deploy: &Deploy,
-        bytes: Vec<u8>,
-        vote: (ClientId, Timestamp),
-    ) -> Result<Answer, StorageError> {
-        let module = match Module::load(&deploy.application, deploy.version, &bytes) {
-            Ok(module) => module,
-            Err(LoadError::Bad(_)) if !mistake!("bad-module-stops-replicas") => {
-                return Ok(Failure::BadModule.into());
-            }
-            Err(error) => return Err(interpreter_failed(&deploy.application, &error)),
-        };
-        let answer = self.run_deploy(view, deploy, Program::Module(&module), vote)?;
-        if answer.reply.is_ok() {
-            self.registry.set_module(view, &deploy.application, module, bytes);
-        }
-        Ok(answer)
-    }
-
-    fn deploy_native(
-        &mut self,
-        view: &mut BlockView<'_, S>,
-        deploy: &Deploy,
-        digest: Option<Digest>,
-        vote: (ClientId, Timestamp),
-    ) -> Result<Answer, StorageError> {
-        let Deploy { application, version, .. } = deploy;
-        let needed = Version { application: application.clone(), number: *version };
-        let is_other = self.is_other_build(application, *version, digest);
-        let code = self.applications.find(application, *version).copied();
-        let Some(code) = code.filter(|_| !is_other || self.builds.are_accepted) else {
-            // The block is abandoned, so nobody sees this answer.
-            self.note_lacking(Some(needed));
-            return Ok(Failure::Unknown.into());
-        };
-        self.note_other_build(is_other.then_some(needed));
-        let answer = self.run_deploy(view, deploy, Program::Native(&code), vote)?;
-        if answer.reply.is_ok() {
-            self.registry.remove_module(view, application);
-        }
-        Ok(answer)
-    }
-
-    fn run_deploy(
+    /// The prefix and the code of an application that takes calls and queries.
+    pub(super) fn callable(
         &self,
-        view: &mut BlockView<'_, S>,
-        deploy: &Deploy,
-        program: Program<'_>,
-        (owner, timestamp): (ClientId, Timestamp),
-    ) -> Result<Answer, StorageError> {
-        reached!("an application is deployed");
-        let previous =
-            self.registry.deployments().0.get(&deploy.application).and_then(|it| it.version);
-        let site = self.site(&deploy.prefix, (self.tip.height.next(), timestamp), owner);
-        Ok(site.run(view, program, Invocation::Deploy(previous, &deploy.setup))?.0)
+        view: &dyn TableReader,
+        name: &str,
+    ) -> Result<Result<(&str, Program<'_>), Failure>, StorageError> {
+        // The version in force is in the table: `absent_version` was asked before the block or the read.
+        let deployment = self.registry.deployments().0.get(name);
+        Ok(match deployment.zip(self.program_in_force(view, name)?) {
+            Some((it, _)) if it.suspended && !mistake!("suspended-application-runs") => {
+                Err(Failure::Suspended)
+            }
+            Some((it, code)) => Ok((&it.prefix, code)),
+            None => Err(Failure::Unknown),
+        })
     }
 
     /// The code of an application's version in force. A module overrides native code of the same version, which would
@@ -280,25 +194,26 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         Ok(())
     }
 
-    fn approved_deployment(&self, reply: &Reply) -> Option<(Digest, Deploy, Option<Digest>)> {
-        let Reply::Voted { proposal, votes, quorum } = reply else { return None };
-        let (deploy, digest) =
-            self.registry.proposed_deployment(proposal).filter(|_| votes >= quorum)?;
-        Some((*proposal, deploy.clone(), digest))
+    /// The place of a read by this key. It has the tip's time, or its client's if that is later.
+    pub(super) fn at_tip(&self, client: ClientId, time: Timestamp) -> Sent {
+        (
+            client,
+            RequestPosition { height: self.tip.height, index: 0 },
+            self.tip.timestamp.max(time),
+        )
     }
 
     pub(super) fn site<'a>(
         &'a self,
         prefix: &'a str,
-        (height, timestamp): (Sequence, Timestamp),
-        client: ClientId,
+        (client, position, timestamp): Sent,
     ) -> Site<'a> {
         Site {
-            prefix: prefix.as_bytes(),
-            height,
+            prefix,
+            position,
             timestamp,
             client,
-            limits: &self.configuration().limits,
+            configuration: self.configuration(),
             governance: self.registry.governance(),
             activity: &self.activity,
         }

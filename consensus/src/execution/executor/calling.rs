@@ -37,8 +37,8 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         work: &mut BlockBudget,
         operations: &[u8],
     ) -> Result<Vec<u8>, StorageError> {
-        let deployments = self.registry.deployments();
-        if let Some(refusal) = refusal_of_trespass(deployments, request.client, operations)
+        let closed = self.registry.closed_prefixes();
+        if let Some(refusal) = refusal_of_trespass(closed, request.client, operations)
             .or_else(|| self.refusal_of_plain_value(request.client, operations))
         {
             return Ok(refusal);

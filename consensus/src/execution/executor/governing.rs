@@ -150,8 +150,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         bytes_max: usize,
     ) -> Result<Vec<u8>, StorageError> {
         if request.has_tag(tagged::EXTENDED_GOVERNANCE) {
-            let block = (position.height, timestamp);
-            return Ok(self.govern_seals(view, request, block, bytes_max)?.encode());
+            return self.govern_extended(view, sender, request, (position, timestamp), bytes_max);
         }
         let operations = request.operations().filter(|it| it.len() <= GOVERNANCE_BYTES_MAX);
         let is_known = |operation: &Operation| self.configuration().has(operation.since());
@@ -160,7 +159,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         };
         // A full block refuses operations with long replies before they cost anything.
         let is_long = operation.is_read()
-            || self.may_deploy(&operation)
+            || self.may_run_application(&operation)
             || matches!(operation, Operation::Recover(_));
         if is_long && bytes_max < ANSWER_BYTES_MAX {
             return Ok(Reply::Denied(Denial::BlockFull).encode());
@@ -171,7 +170,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         if let (Sender::Owner, Operation::Recover(part)) = (sender, &operation) {
             return Ok(self.recover(view, position.height, part)?.encode());
         }
-        if self.may_deploy(&operation) && store_motions::is_recovering(view)? {
+        if self.may_run_application(&operation) && store_motions::is_recovering(view)? {
             return Ok(Reply::Denied(Denial::RecoveryUnfinished).encode());
         }
         if let Some(denial) = store_motions::denial_of_compaction(view, &operation)? {
@@ -180,7 +179,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         let sender = (request.key().client, sender);
         let reply = self.registry.govern(view, sender, (request.digest(), operation), timestamp)?;
         self.change_store_if_passed(view, &reply)?;
-        let reply = self.deploy_if_approved(view, (sender.0, reply), (position, timestamp))?;
+        let reply = self.run_if_approved(view, reply, (sender.0, position, timestamp))?;
         self.close_revoked_sessions(view)?;
         Ok(bounded(&reply))
     }

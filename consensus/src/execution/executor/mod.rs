@@ -21,9 +21,11 @@ mod builds;
 mod calling;
 #[cfg(test)]
 mod crash_tests;
+mod deploying;
 mod disputes;
 #[cfg(test)]
 mod epoch_tests;
+mod extended;
 mod fetching;
 #[cfg(test)]
 pub(crate) mod fixture;
@@ -439,8 +441,8 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         timestamp: Timestamp,
     ) -> Result<Vec<BlockResult>, StorageError> {
         self.sessions.follow(self.configuration().version);
-        let (requests, work, fuel) =
-            (&batch.requests, BlockBudgets::default(), BlockFuel::default());
+        let (requests, work) = (&batch.requests, BlockBudgets::default());
+        let fuel = BlockFuel::new(self.configuration().version, height);
         let mut block = Block { timestamp, answer_bytes_max: BLOCK_ANSWER_BYTES_MAX, work, fuel };
         let mut answers = AnswerBudget::default();
         let has_shares = self.configuration().has(ClusterVersion::THIRD);
@@ -456,6 +458,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
             answers.charge(organization, outcome.encoded_bytes());
             outcomes.push(outcome);
         }
+        block.fuel.finish(view);
         if self.configuration().is_governed() && !mistake!("ambiguous-revision-reported") {
             let executed = requests.iter().zip(&mut outcomes).filter_map(|(request, outcome)| {
                 let Outcome::Executed(result) = outcome else { return None };

@@ -42,7 +42,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         let found = |answer| Found::State(State { height, timestamp, answer });
         if self.is_governance(operations) {
             if let Some(read) = extended::Operation::decode(operations).filter(|it| it.is_read()) {
-                return Ok(found(self.read_seals(&*self.storage, &read)?.encode()));
+                return Ok(found(self.read_extended(&*self.storage, &read)?.encode()));
             }
             return Ok(match Operation::decode(operations) {
                 Some(operation)
@@ -53,11 +53,18 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
                 Some(_) | None => Found::NotReadOnly,
             });
         }
-        if let Some(inquiry) = Inquiry::decode(operations) {
-            // It may take as long as the longest query, and gives way like one.
-            *fuel += CALL_MAX;
-            return Ok(found(self.advise((*client, &sender), inquiry)?.encode()));
-        }
+        let inquiry = Inquiry::decode(operations);
+        let (timed_query, timestamp) = match &inquiry {
+            Some(Inquiry::Query { application, json, time }) => {
+                (Some(Request { kind: Kind::Query, application, json }), timestamp.max(*time))
+            }
+            Some(inquiry) => {
+                // It may take as long as the longest query, and gives way like one.
+                *fuel += CALL_MAX;
+                return Ok(found(self.advise((*client, &sender), inquiry)?.encode()));
+            }
+            None => (None, timestamp),
+        };
         let client = match authorize::transaction(&sender) {
             Ok(client) => client,
             Err(refusal) => return Ok(found(wire::encode(&Answer::Refused(refusal)))),
@@ -70,19 +77,20 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
             answer_bytes_max: BLOCK_ANSWER_BYTES_MAX,
         };
         let mut view = BlockView::new(&*self.storage);
-        if self.is_for_application(operations) {
-            let request = Request::decode(operations);
+        let position = RequestPosition { height, index: 0 };
+        if timed_query.is_some() || self.is_for_application(operations) {
+            let request = timed_query.or_else(|| Request::decode(operations));
             if request.is_some_and(|request| request.kind == Kind::Call) {
                 return Ok(Found::NotReadOnly);
             }
             if self.absent_version().is_some() {
                 return Ok(Found::Elsewhere { leader: None });
             }
-            let (answer, used) = self.invoke(&mut view, &context, request)?;
+            let (answer, used) = self.invoke(&mut view, &context, position, request)?;
             *fuel += used;
             return Ok(found(answer.encode()));
         }
-        let (position, mut work) = (RequestPosition { height, index: 0 }, BlockBudget::of_a_read());
+        let mut work = BlockBudget::of_a_read();
         let answer = self.run(&mut view, &context, position, &mut work, operations)?;
         let is_too_long = if Call::is_in(operations) {
             answer == Reply::encode(&Err(CallError::BlockFull))

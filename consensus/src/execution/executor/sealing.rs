@@ -1,18 +1,15 @@
-//! The executor's part in sealed prefixes: it executes their operations, and keeps plain values out of them.
+//! The executor's part in sealed prefixes: it syncs their changes, and keeps plain values out of them.
 
 use super::Executor;
 use crate::common::authorize;
 use crate::common::membership::ClientEntry;
-use crate::common::message::SignedRequest;
 use crate::common::outcome::Refusal;
-use crate::common::types::{Sequence, Timestamp};
+use crate::common::types::Sequence;
 use crate::common::wire;
-use crate::execution::governance::extended::{Denial, Operation, Reply};
-use crate::execution::governance::seals::Generation;
 use crate::execution::kv::call::{self, Call};
-use crate::execution::kv::{ANSWER_BYTES_MAX, Answer, HasValues, Transaction};
-use crate::execution::state_machine::{StateMachine, StateView};
-use crate::execution::storage::{Durability, Storage, StorageError, TableReader};
+use crate::execution::kv::{Answer, HasValues, Transaction};
+use crate::execution::state_machine::StateMachine;
+use crate::execution::storage::{Durability, Storage};
 use conclave_crypto::envelope::Envelope;
 use conclave_crypto::{mistake, reached};
 
@@ -22,45 +19,6 @@ const PLAIN_VALUE: &str = "this prefix is sealed, and takes only values that a c
     the value was not stored, but every replica has seen it";
 
 impl<S: Storage, M: StateMachine> Executor<S, M> {
-    /// Executes a request with the tag of extended governance. Its result may have `bytes_max` bytes.
-    pub(super) fn govern_seals(
-        &mut self,
-        view: &mut dyn StateView,
-        request: &SignedRequest,
-        block: (Sequence, Timestamp),
-        bytes_max: usize,
-    ) -> Result<Reply, StorageError> {
-        match request.operations().and_then(Operation::decode) {
-            None => Ok(Reply::Denied(Denial::Malformed)),
-            Some(Operation::AddGeneration(signed)) => {
-                let sent = (request.key().client, &*signed);
-                self.registry.add_generation(view, sent, block, &self.cluster)
-            }
-            Some(_) if bytes_max < ANSWER_BYTES_MAX => Ok(Reply::Denied(Denial::BlockFull)),
-            Some(read) => self.read_seals(&*view, &read),
-        }
-    }
-
-    /// Runs an operation that [only reads](Operation::is_read).
-    pub(super) fn read_seals(
-        &self,
-        state: &dyn TableReader,
-        read: &Operation,
-    ) -> Result<Reply, StorageError> {
-        Ok(match read {
-            Operation::ListSeals => Reply::Seals(self.registry.seals().clone()),
-            Operation::ShowGeneration { prefix, number } => {
-                let found = Generation::load(state, prefix, *number)?.map(Box::new);
-                found.map_or(Reply::Denied(Denial::UnknownGeneration), Reply::Generation)
-            }
-            Operation::CheckPrefix { prefix, organization } => {
-                let checked = self.registry.check_new_prefix(state, prefix, organization)?;
-                checked.map_or_else(Reply::Denied, |()| Reply::Done)
-            }
-            Operation::AddGeneration(_) => Reply::Denied(Denial::Malformed),
-        })
-    }
-
     /// A block that changes the seals is synced, because the replica announces the change at once, and its owner relies on that.
     pub(super) fn durability_of(&self, height: Sequence) -> Durability {
         if self.registry.seals().changed == height && !mistake!("seal-announced-before-sync") {

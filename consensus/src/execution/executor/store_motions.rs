@@ -68,6 +68,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
             let mut exists = false;
             writer.view().inspect(Table::Store, key, &mut |_| exists = true)?;
             let is_guarded = self.registry.deployments().in_force_at(key).is_some()
+                || self.registry.event_prefixes().owner_of(key).is_some()
                 || self.is_plain_under_seal(key, value);
             if exists || is_guarded {
                 left_out.push(index);

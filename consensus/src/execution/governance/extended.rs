@@ -6,9 +6,11 @@
 use super::seals::{
     GENERATIONS_MAX, Generation, OWN_SEALS_MAX, PREFIX_BYTES_MAX, RECIPIENTS_MAX, SEALS_MAX, Seals,
 };
+use super::{Closed, EventPrefixes, Proposal};
 use crate::common::{tagged, wire};
 use conclave_crypto::signature::Signed;
 use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
 use std::fmt;
 
 /// An operation. It takes effect as a whole, or is denied and changes nothing.
@@ -33,6 +35,40 @@ pub enum Operation {
         /// The organization.
         organization: String,
     },
+    /// Opens a proposal with its proposer's vote. Its result is a [reply](super::Reply) of the released kind, and the
+    /// released operations approve and withdraw it.
+    Propose(Motion),
+    /// Reads those proposals.
+    ListProposals,
+    /// Reads the prefixes of events.
+    ListEventPrefixes,
+}
+
+/// A decision that needs a quorum of votes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Motion {
+    /// Runs a module's `configure`.
+    Configure {
+        /// The application's name.
+        application: String,
+        /// The input, as JSON.
+        setup: String,
+    },
+}
+
+/// The encoding of a [`Motion`] after its length, so that a client can list one that it does not know.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ListedMotion(ByteBuf);
+
+/// The proposals of extended motions. They have a list of their own, because earlier releases decode the other one.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Proposals {
+    /// The open ones, the oldest first.
+    pub open: Vec<Proposal<ListedMotion>>,
+    /// The latest closed ones, the oldest first.
+    pub closed: Vec<Closed<ListedMotion>>,
 }
 
 /// The result of an [`Operation`].
@@ -47,6 +83,10 @@ pub enum Reply {
     Seals(Seals),
     /// A generation.
     Generation(Box<Signed<Generation>>),
+    /// The proposals.
+    Proposals(Proposals),
+    /// The prefixes of events.
+    EventPrefixes(EventPrefixes),
 }
 
 /// Why an operation changed nothing. Its encoding holds no sentence, so the wording may change between releases.
@@ -126,7 +166,21 @@ impl Operation {
     /// Whether it changes nothing, and so need not be ordered.
     #[must_use]
     pub fn is_read(&self) -> bool {
-        !matches!(self, Self::AddGeneration(_))
+        !matches!(self, Self::AddGeneration(_) | Self::Propose(_))
+    }
+}
+
+impl ListedMotion {
+    /// The motion; `None` if it is one of a later release.
+    #[must_use]
+    pub fn decode(&self) -> Option<Motion> {
+        wire::decode(&self.0, wire::FRAME_BYTES_MAX).ok()
+    }
+}
+
+impl From<&Motion> for ListedMotion {
+    fn from(motion: &Motion) -> Self {
+        Self(wire::encode(motion).into())
     }
 }
 
@@ -159,6 +213,9 @@ impl fmt::Display for Operation {
             Self::CheckPrefix { prefix, organization } => {
                 write!(out, "check whether {organization:?} can seal {prefix:?}")
             }
+            Self::Propose(motion) => write!(out, "propose to {motion}"),
+            Self::ListProposals => write!(out, "list the proposals to configure"),
+            Self::ListEventPrefixes => write!(out, "list the prefixes of events"),
         }
     }
 }
@@ -170,6 +227,8 @@ impl fmt::Display for Reply {
             Self::Done => write!(out, "done"),
             Self::Seals(seals) => write!(out, "sealed prefixes: {}", seals.prefixes.len()),
             Self::Generation(signed) => write!(out, "fingerprint {}", signed.value.fingerprint()),
+            Self::Proposals(listed) => write!(out, "open proposals: {}", listed.open.len()),
+            Self::EventPrefixes(listed) => write!(out, "prefixes of events: {}", listed.0.len()),
         }
     }
 }

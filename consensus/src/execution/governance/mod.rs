@@ -12,12 +12,14 @@
 //! voters or the limits becomes [`Pending`], until the leader orders it as a
 //! [`Change::Configure`](crate::common::message::Change::Configure), which ends the epoch.
 //!
-//! The operations of cluster version 4 are [`extended`] ones. With them an owner makes [`seals`], without a vote.
+//! The operations of cluster version 4 are [`extended`] ones. With them an owner makes [`seals`] without a vote, and proposes to configure
+//! an application.
 //!
 //! This module has the types, whose `Display` says them in words. The [`registry`](super::registry) holds the state and executes the operations.
 
 mod denial;
 mod deployments;
+mod event_prefixes;
 pub mod extended;
 mod operation;
 mod recovery;
@@ -28,6 +30,8 @@ mod words;
 
 pub use denial::Denial;
 pub use deployments::{Deploy, DeployRun, Deployment, Deployments};
+pub(crate) use event_prefixes::ClosedPrefixes;
+pub use event_prefixes::EventPrefixes;
 pub use operation::{FirstKeys, Motion, Notice, Operation, Seating};
 pub use recovery::RecoveryPart;
 pub use reply::{ClientRow, Overview, Reply};

@@ -62,7 +62,7 @@ impl Governance {
     /// The number of votes for a proposal: one for each of these voters whose present owner has approved it. Otherwise
     /// a thief could collect a quorum with one owner after another.
     #[must_use]
-    pub fn votes(&self, proposal: &Proposal, voters: &[Member]) -> usize {
+    pub fn votes(&self, proposal: &Proposal<impl Sized>, voters: &[Member]) -> usize {
         if mistake!("former-owners-vote") {
             return proposal.approvals.len();
         }
@@ -85,7 +85,7 @@ impl Governance {
 
     /// Whether the present owner of this replica has approved the proposal.
     #[must_use]
-    pub fn has_voted(&self, proposal: &Proposal, replica: ReplicaId) -> bool {
+    pub fn has_voted(&self, proposal: &Proposal<impl Sized>, replica: ReplicaId) -> bool {
         self.owner_of(replica).is_some_and(|owner| proposal.approvals.contains(&owner))
     }
 }
@@ -162,13 +162,13 @@ impl Admitted {
     }
 }
 
-/// An open proposal.
+/// An open proposal. Those of cluster version 4 have [another type of motion](super::extended::Proposals).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Proposal {
+pub struct Proposal<M = Motion> {
     /// The digest of the request that opened it.
     pub id: Digest,
     /// The decision that it asks for.
-    pub motion: Motion,
+    pub motion: M,
     /// The owner that opened it.
     pub proposer: ClientId,
     /// The owners that have approved it.
@@ -181,9 +181,9 @@ pub struct Proposal {
 
 /// A proposal that is no longer open.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Closed {
+pub struct Closed<M = Motion> {
     /// The proposal as it was last.
-    pub proposal: Proposal,
+    pub proposal: Proposal<M>,
     /// How it ended.
     pub closing: Closing,
     /// When it ended.
@@ -201,7 +201,7 @@ pub enum Closing {
     Expired,
     /// Another change made it impossible, or its proposer no longer owns a voter.
     Void,
-    /// It had its votes, but the application could not be deployed.
+    /// It had its votes, but the application could not be deployed or configured.
     Failed,
 }
 
@@ -212,7 +212,7 @@ impl fmt::Display for Closing {
             Self::Withdrawn => "it was withdrawn",
             Self::Expired => "it has expired",
             Self::Void => "another change made it void",
-            Self::Failed => "the deployment failed",
+            Self::Failed => "its deployment or configuration failed",
         })
     }
 }

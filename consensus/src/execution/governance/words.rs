@@ -3,6 +3,7 @@
 //! Receipts of format version 2 quote these lines, and are refused if a word differs. So the wording of an existing
 //! variant never changes. A [`Denial`](super::Denial) may be worded otherwise later, and is therefore not quoted.
 
+use super::extended;
 use super::{
     Deploy, FirstKeys, Motion, Notice, Operation, PREFIXES_MAX, Reply, SETUP_BYTES_MAX, Seating,
     Step, TEXT_BYTES_MAX,
@@ -166,13 +167,34 @@ impl Deploy {
         for (index, replica) in without.iter().take(REPLICAS_MAX).enumerate() {
             write!(f, "{} replica {replica}", if index == 0 { ", without" } else { " and" })?;
         }
-        // Voters must see the whole setup. It comes last, so that it needs no quotation marks around its own.
-        f.write_str(", with the setup ")?;
-        setup.bytes().take(SETUP_BYTES_MAX).try_for_each(|byte| match byte {
-            b' '..=b'~' => write!(f, "{}", char::from(byte)),
-            _ => write!(f, "{}", byte.escape_ascii()),
-        })
+        end_with_setup(f, setup)
     }
+}
+
+impl Display for extended::Motion {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let Self::Configure { application, setup } = self;
+        write!(f, "configure the application {}", Quoted(application.as_bytes()))?;
+        end_with_setup(f, setup)
+    }
+}
+
+impl Display for extended::ListedMotion {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        match self.decode() {
+            Some(motion) => motion.fmt(f),
+            None => f.write_str("decide something that needs a newer release"),
+        }
+    }
+}
+
+/// Voters must see the whole setup. It comes last, so that it needs no quotation marks around its own.
+fn end_with_setup(f: &mut Formatter<'_>, setup: &str) -> fmt::Result {
+    f.write_str(", with the setup ")?;
+    setup.bytes().take(SETUP_BYTES_MAX).try_for_each(|byte| match byte {
+        b' '..=b'~' => write!(f, "{}", char::from(byte)),
+        _ => write!(f, "{}", byte.escape_ascii()),
+    })
 }
 
 impl Display for Seating {

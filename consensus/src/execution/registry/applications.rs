@@ -1,13 +1,14 @@
 //! Reserving prefixes for applications, and deploying and suspending them. The executor runs their code.
 
 use super::governed::{Update, check_text};
-use super::{APPLICATIONS, DEPLOYED, Registry, parse, row_key};
+use super::{APPLICATIONS, DEPLOYED, EVENT_PREFIXES, Registry, parse, row_key};
 use crate::common::types::{Sequence, Timestamp};
 use crate::common::version::ClusterVersion;
 use crate::common::wire;
 use crate::execution::applications::Failure;
 use crate::execution::governance::{
-    APPLICATIONS_MAX, Closing, Denial, Deploy, DeployRun, Deployment, Deployments, SETUP_BYTES_MAX,
+    APPLICATIONS_MAX, ClosedPrefixes, Closing, Denial, Deploy, DeployRun, Deployment, Deployments,
+    EventPrefixes, Motion, SETUP_BYTES_MAX,
 };
 use crate::execution::kv::prefix_end;
 use crate::execution::sessions::RequestPosition;
@@ -24,6 +25,44 @@ impl Registry {
     #[must_use]
     pub fn deployments(&self) -> &Deployments {
         &self.deployments
+    }
+
+    /// The prefixes of their events.
+    #[must_use]
+    pub fn event_prefixes(&self) -> &EventPrefixes {
+        &self.event_prefixes
+    }
+
+    pub(crate) fn closed_prefixes(&self) -> ClosedPrefixes<'_> {
+        ClosedPrefixes(&self.deployments, &self.event_prefixes)
+    }
+
+    /// The reason why this deployment's module cannot have events, if there is one. The ledger records these words.
+    pub(crate) fn refusal_of_events(
+        &self,
+        view: &dyn TableReader,
+        Deploy { application, prefix, .. }: &Deploy,
+    ) -> Result<Option<Failure>, StorageError> {
+        let prefix = EventPrefixes::beside(prefix).into_bytes();
+        let is_taken = !self.event_prefixes.0.contains_key(application)
+            && (self.closed_prefixes().overlaps(&prefix)
+                || self.seals.overlapping(&prefix).is_some()
+                || (has_keys(view, &prefix)? && !mistake!("events-over-foreign-keys")));
+        let reason = "its events need the prefix beside its own that ends in .events/, which has keys, or overlaps \
+            a seal or an application";
+        Ok(is_taken.then(|| Failure::Refused(reason.to_owned())))
+    }
+
+    /// Closes the prefix of this deployment's events to writers, unless it is closed.
+    pub(crate) fn close_event_prefix(&mut self, view: &mut dyn StateView, deploy: &Deploy) {
+        let prefix = EventPrefixes::beside(&deploy.prefix);
+        if self.event_prefixes.0.insert(deploy.application.clone(), prefix).is_none() {
+            view.set(
+                Table::Registry,
+                EVENT_PREFIXES.to_vec(),
+                Some(wire::encode(&self.event_prefixes)),
+            );
+        }
     }
 
     /// Each run of this application's `deploy` since the switch to version 3, the oldest first.
@@ -75,15 +114,10 @@ impl Registry {
         view: &dyn TableReader,
         Deploy { application, prefix, .. }: &Deploy,
     ) -> Result<bool, StorageError> {
-        let (prefix, mut found) = (prefix.as_bytes(), false);
         let is_guarded = self.deployments.0.contains_key(application);
-        if !is_guarded && !mistake!("deployment-over-foreign-keys") {
-            view.visit(Table::Store, prefix, prefix_end(prefix).as_deref(), &mut |_, _| {
-                found = true;
-                ControlFlow::Break(())
-            })?;
-        }
-        Ok(found)
+        Ok(!is_guarded
+            && !mistake!("deployment-over-foreign-keys")
+            && has_keys(view, prefix.as_bytes())?)
     }
 
     /// Closes a proposal to deploy that has its votes, once the application's `deploy` has succeeded or failed. `ran`
@@ -97,7 +131,7 @@ impl Registry {
     ) {
         let succeeded = failure.is_none();
         self.update(view, now, |update| {
-            let Ok(at) = update.find(proposal) else { return };
+            let Ok(at) = update.find::<Motion>(proposal) else { return };
             if let Some(position) = ran.filter(|_| update.configuration.has(ClusterVersion::THIRD))
                 && let Some((deploy, digest)) = update.state.proposals[at].motion.deployment()
             {
@@ -115,7 +149,7 @@ impl Registry {
                 };
                 record_run(update.runs, update.view, &deploy.application, run);
             }
-            if succeeded { update.pass(at) } else { update.close(at, Closing::Failed) }
+            if succeeded { update.pass(at) } else { update.close::<Motion>(at, Closing::Failed) }
         });
     }
 }
@@ -181,6 +215,7 @@ impl Update<'_> {
 
     /// Gives an application its prefix, and puts a version into force if there is one. A suspension outlasts that.
     pub(super) fn set_application(&mut self, name: String, prefix: String, version: Option<u32>) {
+        self.void_configurations(&name);
         let new = Deployment { prefix, version, suspended: false };
         self.deployments.0.entry(name).or_insert(new).version = version;
         self.store_deployments();
@@ -198,7 +233,8 @@ impl Update<'_> {
             return Err(Denial::ApplicationName);
         }
         check_text(prefix)?;
-        let overlaps = self.deployments.overlaps(prefix.as_bytes())
+        let overlaps = ClosedPrefixes(self.deployments, self.event_prefixes)
+            .overlaps(prefix.as_bytes())
             && !mistake!("application-prefixes-overlap");
         let is_sealed = self.seals.overlapping(prefix.as_bytes()).is_some();
         if overlaps || is_sealed || !prefix.ends_with('/') {
@@ -220,6 +256,16 @@ impl Update<'_> {
 #[must_use]
 pub fn deployed_key(application: &str) -> Vec<u8> {
     row_key(DEPLOYED, application.as_bytes())
+}
+
+/// Whether the store has a key with this prefix.
+pub(super) fn has_keys(view: &dyn TableReader, prefix: &[u8]) -> Result<bool, StorageError> {
+    let mut found = false;
+    view.visit(Table::Store, prefix, prefix_end(prefix).as_deref(), &mut |_, _| {
+        found = true;
+        ControlFlow::Break(())
+    })?;
+    Ok(found)
 }
 
 /// Adds a run to its application's list, which therefore grows only with the votes of a quorum.

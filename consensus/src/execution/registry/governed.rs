@@ -1,7 +1,8 @@
 //! The registry's state after the switch, and the dispatch of governance operations.
 
 use super::{
-    ADDED_BY, EVIDENCE, FORMER_KEY, GOVERNANCE, NAME, Registry, row_key, stored_organization,
+    ADDED_BY, EVIDENCE, FORMER_KEY, GOVERNANCE, NAME, PROPOSALS, Registry, row_key,
+    stored_organization,
 };
 use crate::common::authorize::Sender;
 use crate::common::configuration::Configuration;
@@ -12,10 +13,11 @@ use crate::common::roster::Roster;
 use crate::common::types::{ClientId, ReplicaId, Sequence, Timestamp};
 use crate::common::version::ClusterVersion;
 use crate::common::wire;
+use crate::execution::governance::extended::Proposals;
 use crate::execution::governance::seals::Seals;
 use crate::execution::governance::{
-    Admitted, CLIENTS_PER_PAGE, ClientRow, Denial, DeployRun, Deployments, Governance, Operation,
-    Organization, Overview, QUOTA_HEADROOM, Reply, Step, TEXT_BYTES_MAX,
+    Admitted, CLIENTS_PER_PAGE, ClientRow, Denial, DeployRun, Deployments, EventPrefixes,
+    Governance, Operation, Organization, Overview, QUOTA_HEADROOM, Reply, Step, TEXT_BYTES_MAX,
 };
 use crate::execution::state_machine::StateView;
 use crate::execution::storage::{StorageError, Table, TableReader};
@@ -50,6 +52,8 @@ pub(super) struct Update<'a> {
     former_keys: &'a mut BTreeSet<PublicKey>,
     pub(super) revoked: &'a mut Vec<ClientId>,
     pub(super) deployments: &'a mut Deployments,
+    pub(super) event_prefixes: &'a EventPrefixes,
+    pub(super) extended_proposals: &'a mut Proposals,
     pub(super) runs: &'a mut BTreeMap<String, Vec<DeployRun>>,
     pub(super) seals: &'a Seals,
 }
@@ -162,7 +166,7 @@ impl Registry {
         if let (Sender::Owner, Operation::Propose { motion, .. }) = (sender, &operation)
             && let Some((deploy, _)) = motion.deployment()
             && deploy.prefix.ends_with('/')
-            && !self.deployments.overlaps(deploy.prefix.as_bytes())
+            && !self.closed_prefixes().overlaps(deploy.prefix.as_bytes())
             && self.finds_foreign_keys(&*view, deploy)?
         {
             return Ok(Reply::Denied(Denial::PrefixHasKeys));
@@ -228,6 +232,7 @@ impl Registry {
     pub(crate) fn pass_time(&mut self, view: &mut dyn StateView, now: Timestamp) {
         let Some(state) = self.governance() else { return };
         let proposals = state.proposals.iter().map(|proposal| proposal.expires);
+        let proposals = proposals.chain(self.extended_proposals.open.iter().map(|it| it.expires));
         let learners = state.learners.values().filter_map(|learner| learner.expires);
         let notices = state.ownerships.values().filter_map(|it| Some(it.waiting.as_ref()?.due));
         if proposals.chain(learners).chain(notices).any(|due| due <= now) {
@@ -258,6 +263,7 @@ impl Registry {
     ) -> Option<T> {
         let governed = self.governed.as_mut()?;
         let (before, clients) = (governed.state.clone(), self.clients.len());
+        let extended_before = self.extended_proposals.clone();
         let mut update = Update {
             view,
             now,
@@ -269,6 +275,8 @@ impl Registry {
             former_keys: &mut self.former_keys,
             revoked: &mut self.revoked,
             deployments: &mut self.deployments,
+            event_prefixes: &self.event_prefixes,
+            extended_proposals: &mut self.extended_proposals,
             runs: &mut self.runs,
             seals: &self.seals,
         };
@@ -277,6 +285,14 @@ impl Registry {
             update.void_misfits();
             self.revoked.extend(before.owners().difference(&governed.state.owners()));
             governed.store(view);
+            self.changed = true;
+        }
+        if self.extended_proposals != extended_before {
+            view.set(
+                Table::Registry,
+                PROPOSALS.to_vec(),
+                Some(wire::encode(&self.extended_proposals)),
+            );
             self.changed = true;
         }
         self.changed |= self.clients.len() != clients;

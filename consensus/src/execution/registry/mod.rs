@@ -11,6 +11,7 @@
 //! | `base`                             | the block after which the epoch in force began (8, little endian) |
 //! | `client/`, key (32)                | [`ClientEntry`], wire encoding                   |
 //! | `deployed/`, application's name    | the list of each [`DeployRun`], wire encoding; from version 3 on |
+//! | `event-prefixes`                   | [`EventPrefixes`], wire encoding; absent until there is one |
 //! | `evidence/`, proposal (32)         | an open proposal's evidence file or module       |
 //! | `former-client/`, key (32)         | the organization of a client that was revoked    |
 //! | `former-key/`, key (32)            | 1; the key was a replica's                       |
@@ -19,15 +20,18 @@
 //! | `module/`, application's name      | the WebAssembly module in force; from version 3 on |
 //! | `name/`, client's key (32)         | its name; from version 3 on                      |
 //! | `organization/`, index (4, BE)     | the name of an organization of the genesis       |
+//! | `proposals`                        | the extended [`Proposals`], wire encoding; absent until there is one |
 //! | `rejoin/`, replica (2, BE)         | ledger time of its last Rejoin (8, little endian)|
 //! | `seals`                            | [`Seals`], wire encoding; absent until there is one |
 //! | `version/`, version (4, BE)        | the height of the block that switched to it (8, little endian); from version 3 on |
 //!
 //! `governed` dispatches operations to `applications`, `clients`, `owners`, `proposals` and `replicas`; `steps` computes the voters and
-//! limits that follow from a pending change. `seals` executes the operations on sealed prefixes.
+//! limits that follow from a pending change. `seals` executes the operations on sealed prefixes, and `configuring` has the motion to
+//! configure an application.
 
 mod applications;
 mod clients;
+mod configuring;
 mod governed;
 mod modules;
 mod owners;
@@ -45,8 +49,9 @@ use crate::common::quorum::Faults;
 use crate::common::types::{ClientId, Epoch, ReplicaId, Sequence, Timestamp};
 use crate::common::version::ClusterVersion;
 use crate::common::wire;
+use crate::execution::governance::extended::Proposals;
 use crate::execution::governance::seals::Seals;
-use crate::execution::governance::{DeployRun, Deployments};
+use crate::execution::governance::{DeployRun, Deployments, EventPrefixes};
 use crate::execution::state_machine::StateView;
 use crate::execution::storage::{Entry, Storage, StorageError, Table, TableReader};
 use conclave_crypto::digest::Digest;
@@ -66,6 +71,7 @@ const APPLICATIONS: &[u8] = b"applications";
 const BASE: &[u8] = b"base";
 const CLIENT: &[u8] = b"client/";
 const DEPLOYED: &[u8] = b"deployed/";
+const EVENT_PREFIXES: &[u8] = b"event-prefixes";
 const EVIDENCE: &[u8] = b"evidence/";
 const FORMER_CLIENT: &[u8] = b"former-client/";
 const FORMER_KEY: &[u8] = b"former-key/";
@@ -74,6 +80,7 @@ const MEMBERSHIP: &[u8] = b"membership";
 const MODULE: &[u8] = b"module/";
 const NAME: &[u8] = b"name/";
 const ORGANIZATION: &[u8] = b"organization/";
+const PROPOSALS: &[u8] = b"proposals";
 const REJOIN: &[u8] = b"rejoin/";
 const SEALS: &[u8] = b"seals";
 const VERSION: &[u8] = b"version/";
@@ -94,6 +101,8 @@ pub struct Registry {
     added_by: BTreeMap<ClientId, ClientId>,
     former_keys: BTreeSet<PublicKey>,
     deployments: Deployments,
+    event_prefixes: EventPrefixes,
+    extended_proposals: Proposals,
     runs: BTreeMap<String, Vec<DeployRun>>,
     modules: BTreeMap<String, Translation>,
     switches: BTreeMap<ClusterVersion, Sequence>,
@@ -316,6 +325,8 @@ struct Rows {
     added_by: BTreeMap<ClientId, ClientId>,
     former_keys: BTreeSet<PublicKey>,
     deployments: Deployments,
+    event_prefixes: EventPrefixes,
+    extended_proposals: Proposals,
     runs: BTreeMap<String, Vec<DeployRun>>,
     modules: BTreeMap<String, Translation>,
     switches: BTreeMap<ClusterVersion, Sequence>,
@@ -344,6 +355,10 @@ impl Rows {
             self.base = Sequence(number("the base", value)?);
         } else if key == SEALS {
             self.seals = parse("the seals", &value)?;
+        } else if key == EVENT_PREFIXES {
+            self.event_prefixes = parse("the prefixes of events", &value)?;
+        } else if key == PROPOSALS {
+            self.extended_proposals = parse("the extended proposals", &value)?;
         } else if key == APPLICATIONS {
             self.deployments = parse("the applications", &value)?;
         } else if let Some(name) = key.strip_prefix(DEPLOYED) {
@@ -377,6 +392,8 @@ impl Rows {
             added_by,
             former_keys,
             deployments,
+            event_prefixes,
+            extended_proposals,
             runs,
             modules,
             switches,
@@ -397,6 +414,8 @@ impl Rows {
             added_by,
             former_keys,
             deployments,
+            event_prefixes,
+            extended_proposals,
             runs,
             modules,
             switches,

@@ -1,9 +1,10 @@
-//! Proposals and votes.
+//! Proposals and votes. Released and extended motions have a list each, and the same rules.
 
 use super::governed::{Update, check_join, check_text};
 use super::{EVIDENCE, row_key};
 use crate::common::types::ClientId;
 use crate::common::version::ClusterVersion;
+use crate::execution::governance::extended::ListedMotion;
 use crate::execution::governance::{
     Closed, Closing, Denial, EVIDENCE_BYTES_MAX, Motion, OPEN_PROPOSALS_MAX, PROPOSAL_LIFE_MS,
     Proposal, Reply, Step,
@@ -12,10 +13,54 @@ use crate::execution::storage::Table;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::{mistake, reached};
 
-/// The most closed proposals that are remembered. The ledger has all of them.
+/// The most closed proposals that each list remembers. The ledger has all of them.
 const CLOSED_MAX: usize = 32;
 /// In a large cluster the owners share this many open proposals equally, so that the state stays small.
 const PROPOSALS_MAX: usize = 256;
+
+/// The open and the closed proposals of one type of motion.
+pub(super) type Lists<'a, M> = (&'a mut Vec<Proposal<M>>, &'a mut Vec<Closed<M>>);
+
+/// A type of motion.
+pub(super) trait Votable: Sized {
+    fn proposals<'a>(update: &'a Update<'_>) -> (&'a [Proposal<Self>], &'a [Closed<Self>]);
+
+    fn lists<'a>(update: &'a mut Update<'_>) -> Lists<'a, Self>;
+
+    /// Checks that it could be carried out now.
+    fn check(&self, update: &Update<'_>) -> Result<(), Denial>;
+
+    fn votes_needed(_update: &Update<'_>, _proposal: &Proposal<Self>, quorum: usize) -> usize {
+        quorum
+    }
+
+    /// Handles an open proposal that has its votes. One that runs an application stays open until the executor has done that.
+    fn on_approved(_update: &mut Update<'_>, _at: usize) {}
+}
+
+impl Votable for Motion {
+    fn proposals<'a>(update: &'a Update<'_>) -> (&'a [Proposal], &'a [Closed]) {
+        (&update.state.proposals, &update.state.closed)
+    }
+
+    fn lists<'a>(update: &'a mut Update<'_>) -> Lists<'a, Self> {
+        (&mut update.state.proposals, &mut update.state.closed)
+    }
+
+    fn check(&self, update: &Update<'_>) -> Result<(), Denial> {
+        update.check_motion(self)
+    }
+
+    fn votes_needed(update: &Update<'_>, proposal: &Proposal, quorum: usize) -> usize {
+        update.state.votes_needed(proposal, &update.configuration.members, quorum)
+    }
+
+    fn on_approved(update: &mut Update<'_>, at: usize) {
+        if update.state.proposals[at].motion.deployment().is_none() {
+            update.pass(at);
+        }
+    }
+}
 
 impl Update<'_> {
     pub(super) fn propose(
@@ -25,11 +70,7 @@ impl Update<'_> {
         motion: Motion,
         evidence: Vec<u8>,
     ) -> Result<Reply, Denial> {
-        self.check_has_vote(proposer)?;
-        let most = (PROPOSALS_MAX / self.configuration.members.len()).clamp(1, OPEN_PROPOSALS_MAX);
-        if self.state.proposals.iter().filter(|it| it.proposer == proposer).count() >= most {
-            return Err(Denial::TooManyProposals(count(most)));
-        }
+        self.check_may_propose(proposer)?;
         let is_other_module =
             motion.module().is_some_and(|it| it != conclave_module::digest(&evidence))
                 && !mistake!("module-digest-unchecked");
@@ -39,74 +80,107 @@ impl Update<'_> {
         motion.owner_join().map_or(Ok(()), |owner| self.check_owner_join(owner))?;
         motion.admission().map_or(Ok(()), |(replica, _)| check_join(replica))?;
         motion.first_keys().map_or(Ok(()), |keys| check_join(&keys.client))?;
-        self.check_motion(&motion)?;
+        self.open_proposal(proposer, id, motion, evidence)
+    }
+
+    pub(super) fn check_may_propose(&self, proposer: ClientId) -> Result<(), Denial> {
+        self.check_has_vote(proposer)?;
+        let most = (PROPOSALS_MAX / self.configuration.members.len()).clamp(1, OPEN_PROPOSALS_MAX);
+        let extended = self.extended_proposals.open.iter().map(|it| it.proposer);
+        let proposers = self.state.proposals.iter().map(|it| it.proposer).chain(extended);
+        if proposers.filter(|it| *it == proposer).count() >= most {
+            return Err(Denial::TooManyProposals(count(most)));
+        }
+        Ok(())
+    }
+
+    pub(super) fn open_proposal<M: Votable>(
+        &mut self,
+        proposer: ClientId,
+        id: Digest,
+        motion: M,
+        evidence: Vec<u8>,
+    ) -> Result<Reply, Denial> {
+        motion.check(self)?;
         let has_evidence = !evidence.is_empty();
         if has_evidence {
             self.view.set(Table::Registry, row_key(EVIDENCE, id.as_bytes()), Some(evidence));
         }
         let (approvals, expires) = ([proposer].into(), self.now.plus(PROPOSAL_LIFE_MS));
-        self.state.proposals.push(Proposal {
-            id,
-            motion,
-            proposer,
-            approvals,
-            has_evidence,
-            expires,
-        });
-        Ok(self.count_votes(self.state.proposals.len() - 1))
+        let (open, _) = M::lists(self);
+        let at = open.len();
+        open.push(Proposal { id, motion, proposer, approvals, has_evidence, expires });
+        Ok(self.count_votes::<M>(at))
     }
 
     pub(super) fn approve(&mut self, owner: ClientId, id: Digest) -> Result<Reply, Denial> {
         self.check_has_vote(owner)?;
-        let at = self.find(id)?;
-        // In version 2 a new client may have taken the proposal's key, which voids it only with the next vote.
-        if self.configuration.has(ClusterVersion::THIRD) {
-            self.check_motion(&self.state.proposals[at].motion)?;
+        match self.find::<ListedMotion>(id) {
+            Err(Denial::UnknownProposal) => {
+                self.approve_at::<Motion>(owner, self.find::<Motion>(id)?)
+            }
+            found => self.approve_at::<ListedMotion>(owner, found?),
         }
-        // A proposal may have come to have enough votes because the voters or their owners changed. Approving it again
-        // passes it then, so that each decision has a request and a receipt.
-        let is_new = self.state.proposals[at].approvals.insert(owner);
-        if !is_new && self.votes(at) < self.votes_needed(at) {
-            return Err(Denial::VotedTwice);
-        }
-        Ok(self.count_votes(at))
     }
 
     pub(super) fn withdraw(&mut self, owner: ClientId, id: Digest) -> Result<Reply, Denial> {
-        let at = self.find(id)?;
-        if self.state.proposals[at].proposer == owner {
-            self.close(at, Closing::Withdrawn);
-            return Ok(Reply::Done);
+        match self.find::<ListedMotion>(id) {
+            Err(Denial::UnknownProposal) => {
+                self.withdraw_at::<Motion>(owner, self.find::<Motion>(id)?)
+            }
+            found => self.withdraw_at::<ListedMotion>(owner, found?),
         }
-        if !self.state.proposals[at].approvals.remove(&owner) {
-            return Err(Denial::NotVoted);
-        }
-        Ok(Reply::Done)
     }
 
     pub(super) fn expire_proposals(&mut self) {
-        while let Some(at) = self.state.proposals.iter().position(|it| it.expires <= self.now) {
-            self.close(at, Closing::Expired);
-        }
+        self.close_where::<Motion>(Closing::Expired, |update, it| it.expires <= update.now);
+        self.close_where::<ListedMotion>(Closing::Expired, |update, it| it.expires <= update.now);
     }
 
     /// Drops the pending changes, learners, proposals and votes that the last change has made impossible. So every open
     /// proposal can be carried out at any time, and none has to displace another.
     pub(super) fn void_misfits(&mut self) {
         self.void_misfit_replicas();
-        let is_void = |update: &Self, proposal: &Proposal| {
-            update
-                .check_has_vote(proposal.proposer)
-                .and(update.check_motion(&proposal.motion))
-                .is_err()
-        };
-        while let Some(at) = self.state.proposals.iter().position(|it| is_void(self, it)) {
-            reached!("a proposal becomes void");
-            self.close(at, Closing::Void);
+        self.void_misfit_proposals::<Motion>();
+        self.void_misfit_proposals::<ListedMotion>();
+    }
+
+    fn approve_at<M: Votable>(&mut self, owner: ClientId, at: usize) -> Result<Reply, Denial> {
+        // In version 2 a new client may have taken the proposal's key, which voids it only with the next vote.
+        if self.configuration.has(ClusterVersion::THIRD) {
+            M::proposals(self).0[at].motion.check(self)?;
         }
+        // A proposal may have come to have enough votes because the voters or their owners changed. Approving it again
+        // passes it then, so that each decision has a request and a receipt.
+        let is_new = M::lists(self).0[at].approvals.insert(owner);
+        let (votes, needed) = self.tally::<M>(at);
+        if !is_new && votes < needed {
+            return Err(Denial::VotedTwice);
+        }
+        Ok(self.count_votes::<M>(at))
+    }
+
+    fn withdraw_at<M: Votable>(&mut self, owner: ClientId, at: usize) -> Result<Reply, Denial> {
+        let proposal = &mut M::lists(self).0[at];
+        if proposal.proposer == owner {
+            self.close::<M>(at, Closing::Withdrawn);
+        } else if !proposal.approvals.remove(&owner) {
+            return Err(Denial::NotVoted);
+        }
+        Ok(Reply::Done)
+    }
+
+    fn void_misfit_proposals<M: Votable>(&mut self) {
+        self.close_where::<M>(Closing::Void, |update, it| {
+            let is_void = update.check_has_vote(it.proposer).and(it.motion.check(update)).is_err();
+            if is_void {
+                reached!("a proposal becomes void");
+            }
+            is_void
+        });
         if !mistake!("former-owners-vote") {
             let owners = self.state.owners();
-            let proposals = self.state.proposals.iter_mut();
+            let proposals = M::lists(self).0.iter_mut();
             proposals.for_each(|proposal| proposal.approvals.retain(|it| owners.contains(it)));
         }
     }
@@ -146,12 +220,10 @@ impl Update<'_> {
         }
     }
 
-    /// Passes a proposal if it has its votes. One that deploys stays open until the executor has run the application.
-    fn count_votes(&mut self, at: usize) -> Reply {
-        let (votes, quorum) = (self.votes(at), self.votes_needed(at));
-        let proposal = self.state.proposals[at].id;
-        if votes >= quorum && self.state.proposals[at].motion.deployment().is_none() {
-            self.pass(at);
+    fn count_votes<M: Votable>(&mut self, at: usize) -> Reply {
+        let (proposal, (votes, quorum)) = (M::proposals(self).0[at].id, self.tally::<M>(at));
+        if votes >= quorum {
+            M::on_approved(self, at);
         }
         Reply::Voted { proposal, votes: count(votes), quorum: count(quorum) }
     }
@@ -159,7 +231,7 @@ impl Update<'_> {
     pub(super) fn pass(&mut self, at: usize) {
         reached!("a proposal passes");
         let motion = self.state.proposals[at].motion.clone();
-        self.close(at, Closing::Passed);
+        self.close::<Motion>(at, Closing::Passed);
         self.carry_out(motion);
     }
 
@@ -193,20 +265,32 @@ impl Update<'_> {
         }
     }
 
-    pub(super) fn close(&mut self, at: usize, closing: Closing) {
-        let proposal = self.state.proposals.remove(at);
+    pub(super) fn close<M: Votable>(&mut self, at: usize, closing: Closing) {
+        let proposal = M::lists(self).0.remove(at);
         if proposal.has_evidence {
             self.view.set(Table::Registry, row_key(EVIDENCE, proposal.id.as_bytes()), None);
         }
-        if self.state.closed.len() == CLOSED_MAX {
-            self.state.closed.remove(0);
+        let (now, (_, closed)) = (self.now, M::lists(self));
+        if closed.len() == CLOSED_MAX {
+            closed.remove(0);
         }
-        self.state.closed.push(Closed { proposal, closing, at: self.now });
+        closed.push(Closed { proposal, closing, at: now });
     }
 
-    pub(super) fn find(&self, id: Digest) -> Result<usize, Denial> {
-        self.state.proposals.iter().position(|proposal| proposal.id == id).ok_or_else(|| {
-            let closed = self.state.closed.iter().find(|closed| closed.proposal.id == id);
+    pub(super) fn close_where<M: Votable>(
+        &mut self,
+        closing: Closing,
+        ends: impl Fn(&Self, &Proposal<M>) -> bool,
+    ) {
+        while let Some(at) = M::proposals(self).0.iter().position(|it| ends(self, it)) {
+            self.close::<M>(at, closing);
+        }
+    }
+
+    pub(super) fn find<M: Votable>(&self, id: Digest) -> Result<usize, Denial> {
+        let (open, closed) = M::proposals(self);
+        open.iter().position(|proposal| proposal.id == id).ok_or_else(|| {
+            let closed = closed.iter().find(|closed| closed.proposal.id == id);
             closed.map_or(Denial::UnknownProposal, |closed| Denial::Closed(closed.closing))
         })
     }
@@ -217,14 +301,11 @@ impl Update<'_> {
         if has_vote { Ok(()) } else { Err(Denial::NoVote) }
     }
 
-    fn votes(&self, at: usize) -> usize {
-        self.state.votes(&self.state.proposals[at], &self.configuration.members)
-    }
-
-    fn votes_needed(&self, at: usize) -> usize {
-        let voters = &self.configuration.members;
+    /// The votes that an open proposal has, and those that it needs.
+    fn tally<M: Votable>(&self, at: usize) -> (usize, usize) {
+        let (proposal, voters) = (&M::proposals(self).0[at], &self.configuration.members);
         let quorum = self.faults.of(voters.len()).quorum();
-        self.state.votes_needed(&self.state.proposals[at], voters, quorum)
+        (self.state.votes(proposal, voters), M::votes_needed(self, proposal, quorum))
     }
 }
 

@@ -1,5 +1,6 @@
 //! Sealing prefixes, and changing their recipients.
 
+use super::applications::has_keys;
 use super::governed::Governed;
 use super::{Registry, SEALS};
 use crate::common::types::{ClientId, Sequence, Timestamp};
@@ -8,13 +9,12 @@ use crate::execution::governance::extended::{Denial, Reply};
 use crate::execution::governance::seals::{
     Generation, OWN_SEALS_MAX, PREFIX_BYTES_MAX, SEALS_MAX, Seal, Seals, is_signed_by,
 };
-use crate::execution::kv::{Revisions, prefix_end};
+use crate::execution::kv::Revisions;
 use crate::execution::state_machine::StateView;
 use crate::execution::storage::{StorageError, Table, TableReader};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
 use conclave_crypto::{mistake, reached};
-use std::ops::ControlFlow;
 
 impl Registry {
     /// The sealed prefixes.
@@ -72,7 +72,9 @@ impl Registry {
         organization: &str,
     ) -> Result<Result<(), Denial>, StorageError> {
         Ok(match self.check_prefix_is_free(prefix, organization) {
-            Ok(()) if has_keys(state, prefix.as_bytes())? => Err(Denial::PrefixHasKeys),
+            Ok(()) if has_keys(state, prefix.as_bytes())? && !mistake!("seal-over-plain-keys") => {
+                Err(Denial::PrefixHasKeys)
+            }
             checked => checked,
         })
     }
@@ -113,10 +115,9 @@ impl Registry {
             return Err(Denial::ForeignPrefix(organization.to_owned()));
         }
         let sealed = self.seals.prefixes.iter().filter(|_| !mistake!("seals-overlap"));
-        let applications = self.deployments.0.values().map(|it| &it.prefix);
-        let overlaps = |it: &&String| prefix.starts_with(it.as_str()) || it.starts_with(prefix);
-        if let Some(other) = sealed.map(|it| &it.prefix).chain(applications).find(overlaps) {
-            return Err(Denial::Overlaps(other.clone()));
+        let mut taken = sealed.map(|it| it.prefix.as_str()).chain(self.closed_prefixes().all());
+        if let Some(other) = taken.find(|it| prefix.starts_with(it) || it.starts_with(prefix)) {
+            return Err(Denial::Overlaps(other.to_owned()));
         }
         let is_own = |seal: &&Seal| seal.organization == organization;
         let all = &self.seals.prefixes;
@@ -149,13 +150,4 @@ impl Registry {
             state.is_owner_in(&configuration.members, key, organization)
         })
     }
-}
-
-fn has_keys(view: &dyn TableReader, prefix: &[u8]) -> Result<bool, StorageError> {
-    let mut found = false;
-    view.visit(Table::Store, prefix, prefix_end(prefix).as_deref(), &mut |_, _| {
-        found = true;
-        ControlFlow::Break(())
-    })?;
-    Ok(found && !mistake!("seal-over-plain-keys"))
 }

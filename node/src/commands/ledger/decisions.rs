@@ -3,14 +3,18 @@
 use super::governance;
 use conclave_config::date;
 use conclave_consensus::common::message::{BlockHeader, Change};
+use conclave_consensus::common::tagged;
 use conclave_consensus::common::types::ClientId;
-use conclave_consensus::execution::governance::{Closing, Notice, Operation, Reply, extended};
+use conclave_consensus::execution::governance::{
+    Closed, Closing, Notice, Operation, Reply, extended,
+};
 use conclave_consensus::execution::ledger::StoredBlock;
 use conclave_consensus::execution::registry::Registry;
 use conclave_crypto::digest::Digest;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::fmt::Display;
 
 /// One decision.
 #[derive(Serialize)]
@@ -56,8 +60,7 @@ pub(super) struct Decisions {
 impl Decisions {
     /// Begins with a state whose proposals were decided by blocks that are not audited.
     pub(super) fn after_those_of(registry: &Registry) -> Self {
-        let closed = registry.governance().into_iter().flat_map(|state| &state.closed);
-        Self { passed: closed.map(|it| it.proposal.id).collect(), ..Self::default() }
+        Self { passed: passed(registry).map(|it| it.0).collect(), ..Self::default() }
     }
 
     /// Notes the signers of a block before it is executed, because it may take their roles away.
@@ -75,7 +78,9 @@ impl Decisions {
             counts.then(|| (request.key().client, operation.to_string()))
         });
         self.seals = sealed.collect();
-        if !self.requests.is_empty() || !self.seals.is_empty() || block.batch.change.is_some() {
+        let is_extended =
+            block.batch.requests.iter().any(|it| it.has_tag(tagged::EXTENDED_GOVERNANCE));
+        if !self.requests.is_empty() || is_extended || block.batch.change.is_some() {
             self.roles = roles(registry, self.requests.iter().map(|request| request.0));
         }
     }
@@ -106,11 +111,9 @@ impl Decisions {
         for (key, change) in std::mem::take(&mut self.seals) {
             self.add(header, change, None, [key]);
         }
-        let closed = registry.governance().into_iter().flat_map(|state| &state.closed);
-        for proposal in closed.filter(|it| it.closing == Closing::Passed).map(|it| &it.proposal) {
-            if self.passed.insert(proposal.id) {
-                let approvals = proposal.approvals.iter().copied();
-                self.add(header, proposal.motion.to_string(), Some(proposal.id), approvals);
+        for (id, motion, approvals) in passed(registry) {
+            if self.passed.insert(id) {
+                self.add(header, motion.to_string(), Some(id), approvals.iter().copied());
             }
         }
     }
@@ -177,4 +180,20 @@ fn needs_no_vote(operation: &Operation) -> bool {
         | Operation::Anchor(_)
         | Operation::Recover(_) => false,
     }
+}
+
+/// The id, the motion and the approvals of each proposal that the registry remembers as passed.
+fn passed(
+    registry: &Registry,
+) -> impl Iterator<Item = (Digest, &dyn Display, &BTreeSet<ClientId>)> {
+    fn of<M: Display>(closed: &Closed<M>) -> Option<(Digest, &dyn Display, &BTreeSet<ClientId>)> {
+        let Closed { proposal, closing, .. } = closed;
+        (*closing == Closing::Passed).then_some((
+            proposal.id,
+            &proposal.motion,
+            &proposal.approvals,
+        ))
+    }
+    let released = registry.governance().into_iter().flat_map(|state| &state.closed);
+    released.filter_map(of).chain(registry.extended_proposals().closed.iter().filter_map(of))
 }

@@ -32,11 +32,12 @@ pub(super) fn extended_json(
     request: &SignedRequest,
     result: &BlockResult,
 ) -> Option<(Value, Value)> {
-    let (operation, reply) = executed_extended(request, result)?;
-    Some((
-        json!({ "governance": operation.to_string() }),
-        json!({ "governance": reply.to_string() }),
-    ))
+    let (operation, result) = (extended::Operation::decode(request.operations()?)?, reply(result)?);
+    let reply = match Reply::decode(&result) {
+        Some(of_proposal) => reply_json(&of_proposal),
+        None => extended::Reply::decode(&result)?.to_string().into(),
+    };
+    Some((json!({ "governance": operation.to_string() }), json!({ "governance": reply })))
 }
 
 fn reply(result: &BlockResult) -> Option<Vec<u8>> {
@@ -53,14 +54,17 @@ pub(super) fn json(operation: &Operation, reply: &Reply) -> (Value, Value) {
     } else {
         value(operation)
     };
-    let reply = if let Reply::Evidence(evidence) = reply {
+    (json!({ "governance": operation }), json!({ "governance": reply_json(reply) }))
+}
+
+fn reply_json(reply: &Reply) -> Value {
+    if let Reply::Evidence(evidence) = reply {
         json!({ "Evidence": { "evidence_bytes": evidence.len() } })
     } else if let Reply::Deployed { proposal, answer } = reply {
         json!({ "Deployed": { "proposal": proposal, "answer": applications::answer(answer) } })
     } else {
         value(reply)
-    };
-    (json!({ "governance": operation }), json!({ "governance": reply }))
+    }
 }
 
 fn value(of: &impl Serialize) -> Value {

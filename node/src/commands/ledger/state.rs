@@ -7,7 +7,6 @@ use crate::commands::{CommandError, tell};
 use conclave_config::ExitCode;
 use conclave_config::saved_seal::SavedSeal;
 use conclave_consensus::clients::call_json::bytes;
-use conclave_consensus::execution::governance::Deployments;
 use conclave_consensus::execution::governance::seals::{Generation, Seal};
 use conclave_consensus::execution::kv::Row;
 use conclave_consensus::execution::ledger::awaits_certified_state;
@@ -32,6 +31,8 @@ pub(in crate::commands) struct StateCounts {
     pub(in crate::commands) leased: u64,
     /// Progress keys of imports. In another cluster they would tell of imports that never ran there.
     pub(in crate::commands) progress: u64,
+    /// Rows of events. They cite this cluster's blocks, and would make the deployment of their module fail in another.
+    pub(in crate::commands) events: u64,
     /// Sealed prefixes, each of which has a line.
     pub(in crate::commands) seals: u64,
 }
@@ -42,11 +43,15 @@ impl StateCounts {
         &mut self,
         key: &[u8],
         row: &[u8],
-        applications: &Deployments,
+        registry: &Registry,
     ) -> Result<Option<Value>, StorageError> {
+        if registry.event_prefixes().owner_of(key).is_some() {
+            self.events += 1;
+            return Ok(None);
+        }
         let Row { value, lease, .. } = Row::parse(row)?;
         // The end of a lease does not remove a key that has come to belong to an application.
-        if lease.is_some() && !applications.guards(key) {
+        if lease.is_some() && !registry.deployments().guards(key) {
             self.leased += 1;
             return Ok(None);
         }
@@ -64,9 +69,15 @@ impl StateCounts {
 
     /// Names the keys that were left out, if there are any.
     pub(in crate::commands) fn left_out(self) -> Option<String> {
-        let Self { leased, progress, .. } = self;
-        (leased + progress > 0)
-            .then(|| format!("{leased} with a lease, {progress} with the progress of an import"))
+        let Self { leased, progress, events, .. } = self;
+        let of_events = if events > 0 {
+            format!(", {events} of the events of applications")
+        } else {
+            String::new()
+        };
+        (leased + progress + events > 0).then(|| {
+            format!("{leased} with a lease, {progress} with the progress of an import{of_events}")
+        })
     }
 }
 
@@ -118,7 +129,7 @@ pub(in crate::commands) fn write_state(
     loop {
         let rows = storage.scan(Table::Store, &from, None, ROWS_PER_READ).map_err(unreadable)?;
         for (key, row) in &rows {
-            if let Some(line) = counts.line(key, row, registry.deployments()).map_err(unreadable)? {
+            if let Some(line) = counts.line(key, row, &registry).map_err(unreadable)? {
                 writeln!(out, "{line}")?;
             }
         }

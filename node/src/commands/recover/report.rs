@@ -85,6 +85,7 @@ impl Report<'_> {
             "reason": self.doubt(),
             "keys": self.keys.written,
             "sealed_prefixes": self.keys.seals,
+            "left_out_event_keys": self.keys.events,
             "left_out_leased_keys": self.keys.leased,
             "left_out_progress_keys": self.keys.progress,
             "file": self.file.map(Path::to_string_lossy),

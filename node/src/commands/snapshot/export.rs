@@ -45,6 +45,7 @@ pub(super) fn run(file: &Path, genesis: &Genesis, path: &Path) -> Result<Facts, 
     })?;
     let counts = write([store, registry, generations], genesis.cluster(), out).map_err(refused)?;
     let mut facts = describe(&Summary { keys: counts.written, ..summary }, genesis);
+    facts.push(("left_out_event_keys", counts.events.into()));
     facts.push(("left_out_leased_keys", counts.leased.into()));
     facts.push(("left_out_progress_keys", counts.progress.into()));
     Ok(facts)
@@ -81,9 +82,7 @@ fn write(
     }
     for entry in store.into_rows()? {
         let (key, row) = entry?;
-        if let Some(line) =
-            counts.line(&key, &row, registry.deployments()).map_err(io::Error::other)?
-        {
+        if let Some(line) = counts.line(&key, &row, &registry).map_err(io::Error::other)? {
             writeln!(out, "{line}")?;
         }
     }

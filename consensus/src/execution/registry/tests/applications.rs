@@ -20,6 +20,7 @@ use serde_bytes::Bytes;
 mod builds;
 mod idempotency;
 mod modules;
+mod version_4;
 
 /// Runs the steps that it is given, and replies with the keys that it listed.
 struct Script<const VERSION: u32>;
@@ -348,7 +349,7 @@ fn the_clients_of_an_organization_share_its_fuel_in_a_block() {
 }
 
 #[test]
-fn the_fuel_of_a_call_keeps_its_answer_below_the_cap() {
+fn before_version_4_the_fuel_of_a_call_keeps_its_answer_below_the_cap() {
     let writes = fuel::CALL_MAX / fuel::WRITE;
     let envelope = (crate::execution::governance::TEXT_BYTES_MAX + 32) as u64;
     assert!(fuel::CALL_MAX / fuel::BYTE + writes * envelope < kv::ANSWER_BYTES_MAX as u64);

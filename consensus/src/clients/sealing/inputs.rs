@@ -1,0 +1,167 @@
+//! Sealed values in the JSON of calls, replies and events.
+//!
+//! An envelope is an object with exactly the fields of [`Wrapped`]. A reader who can decrypt it adds the field [`OPENED`]. That
+//! field has to mean that this reader has checked the commitment, so the reader removes any that it finds. And no client sends
+//! one, because it would publish the value.
+
+use conclave_crypto::envelope::Opening;
+use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
+use serde::de::{MapAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::json;
+use serde_json::value::RawValue;
+use std::fmt;
+
+/// The field with an envelope's value.
+pub const OPENED: &str = "$opened";
+
+/// The most levels of arrays and objects, as in serde_json.
+const DEPTH_MAX: usize = 128;
+
+/// The envelope of an input. A module has it as `conclave_application::Envelope`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Wrapped {
+    /// The sealed prefix whose secret has encrypted it.
+    pub prefix: String,
+    /// The organization that has made it.
+    pub by: String,
+    /// Its subject.
+    pub about: String,
+    /// The [envelope](conclave_crypto::envelope) in hexadecimal.
+    pub sealed: String,
+}
+
+/// Gives the JSON for the field [`OPENED`] of an envelope, if it can.
+pub type Opener<'a> = &'a mut dyn FnMut(&Wrapped) -> Option<String>;
+
+/// The fields of an object, in order and with any repetitions.
+struct Fields<'a>(Vec<(String, &'a RawValue)>);
+
+impl Wrapped {
+    /// The bytes of the envelope; `None` if they are not hexadecimal.
+    #[must_use]
+    pub fn bytes(&self) -> Option<Vec<u8>> {
+        HEXLOWER_PERMISSIVE.decode(self.sealed.as_bytes()).ok()
+    }
+}
+
+/// Copies JSON onto one line without any field [`OPENED`], and then adds those that `open` gives. Numbers keep all their digits.
+///
+/// # Errors
+/// If the text is not JSON, or has more than 128 levels.
+pub fn open_all(json: &str, open: Opener<'_>) -> serde_json::Result<String> {
+    copy(serde_json::from_str(json)?, open, DEPTH_MAX)
+}
+
+/// The JSON of an opening's value; `None` if its sender has sealed something else.
+#[must_use]
+pub fn value_of(opening: &Opening) -> Option<String> {
+    open_all(str::from_utf8(&opening.value).ok()?, &mut |_| None).ok()
+}
+
+/// The JSON with which an opening is shown to a module, which has it as `conclave_application::Opening`.
+#[must_use]
+pub fn disclosure_of(opening: &Opening) -> Option<String> {
+    let value = value_of(opening).and(str::from_utf8(&opening.value).ok())?;
+    Some(json!({"blinding": HEXLOWER.encode(&opening.blinding), "value": value}).to_string())
+}
+
+/// Whether this JSON has a field [`OPENED`], at any depth and in any spelling.
+#[must_use]
+pub fn has_opened(json: &str) -> bool {
+    let mut rest = if json.contains(OPENED) || json.contains("\\u") { json } else { "" };
+    while let Some(start) = rest.find('"') {
+        let mut strings =
+            serde_json::Deserializer::from_str(&rest[start..]).into_iter::<&RawValue>();
+        let Some(Ok(string)) = strings.next() else { return false };
+        rest = &rest[start + string.get().len()..];
+        let is_field = rest.trim_start().starts_with(':');
+        if is_field && serde_json::from_str::<String>(string.get()).is_ok_and(|it| it == OPENED) {
+            return true;
+        }
+    }
+    false
+}
+
+fn copy(value: &RawValue, open: Opener<'_>, levels: usize) -> serde_json::Result<String> {
+    let text = value.get();
+    if !text.starts_with(['[', '{']) {
+        return Ok(text.to_owned());
+    }
+    let levels =
+        levels.checked_sub(1).ok_or_else(|| serde::de::Error::custom("it is nested too deeply"))?;
+    let mut parts = Vec::new();
+    if text.starts_with('[') {
+        for item in serde_json::from_str::<Vec<&RawValue>>(text)? {
+            parts.push(copy(item, open, levels)?);
+        }
+        return Ok(format!("[{}]", parts.join(",")));
+    }
+    let Fields(fields) = serde_json::from_str(text)?;
+    for (name, value) in fields.iter().filter(|(name, _)| name != OPENED) {
+        parts.push(format!("{}:{}", json!(name), copy(value, open, levels)?));
+    }
+    let plain = format!("{{{}}}", parts.join(","));
+    let Some(opened) = serde_json::from_str(&plain).ok().and_then(|it| open(&it)) else {
+        return Ok(plain);
+    };
+    Ok(format!(r#"{{{},"{OPENED}":{opened}}}"#, parts.join(",")))
+}
+
+impl<'de> Deserialize<'de> for Fields<'de> {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        from.deserialize_map(Fields(Vec::new()))
+    }
+}
+
+impl<'de> Visitor<'de> for Fields<'de> {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Self, A::Error> {
+        while let Some(field) = map.next_entry()? {
+            self.0.push(field);
+        }
+        Ok(self)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_this_reader_adds_the_field_and_all_else_stays() {
+        let envelope = |about| format!(r#""prefix":"p/","by":"a","about":"{about}","sealed":"00""#);
+        let (good, bad) = (envelope("good"), envelope("bad"));
+        let json = format!(
+            "[ 1.00000000000000000001,\n{{{good},\"$opened\":1}}, {{\"\\u0024opened\":2,{bad}}}, {{{good},\"x\":0}} ]"
+        );
+        let opened = open_all(&json, &mut |it| (it.about == "good").then(|| "7".to_owned()));
+        assert_eq!(
+            opened.unwrap(),
+            format!(
+                r#"[1.00000000000000000001,{{{good},"$opened":7}},{{{bad}}},{{{good},"x":0}}]"#
+            )
+        );
+        assert!(open_all(&("[".repeat(129) + &"]".repeat(129)), &mut |_| None).is_err());
+        let nested = Opening::new([0; 32], br#"{"$opened":1,"a":2}"#.to_vec());
+        assert_eq!(value_of(&nested).unwrap(), r#"{"a":2}"#);
+        assert_eq!(value_of(&Opening::new([0; 32], b"1,\"by\":2".to_vec())), None);
+    }
+
+    #[test]
+    fn the_field_is_found_in_any_spelling_and_only_as_a_field() {
+        for json in [r#"{"a":[{"$opened" :1}]}"#, r#"["\"\ud800",{"\u0024opened":1}]"#] {
+            assert!(has_opened(json), "{json}");
+        }
+        for json in [r#"{"a":"$opened"}"#, r#"{"a":"\"$opened\":"}"#, r#"{"$opened2":1}"#] {
+            assert!(!has_opened(json), "{json}");
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! Executes the operations of governance that came with cluster version 4.
+
+use super::{Executor, store_motions};
+use crate::common::authorize::Sender;
+use crate::common::message::SignedRequest;
+use crate::common::types::Timestamp;
+use crate::execution::governance;
+use crate::execution::governance::extended::{Denial, Operation, Reply};
+use crate::execution::governance::seals::Generation;
+use crate::execution::kv::ANSWER_BYTES_MAX;
+use crate::execution::overlay::BlockView;
+use crate::execution::sessions::RequestPosition;
+use crate::execution::state_machine::StateMachine;
+use crate::execution::storage::{Storage, StorageError, TableReader};
+
+impl<S: Storage, M: StateMachine> Executor<S, M> {
+    /// Executes a request with the tag of extended governance, and returns its result. That may have `bytes_max` bytes.
+    pub(super) fn govern_extended(
+        &mut self,
+        view: &mut BlockView<'_, S>,
+        sender: &Sender,
+        request: &SignedRequest,
+        (position, timestamp): (RequestPosition, Timestamp),
+        bytes_max: usize,
+    ) -> Result<Vec<u8>, StorageError> {
+        let (key, is_full) = (request.key().client, bytes_max < ANSWER_BYTES_MAX);
+        Ok(match request.operations().and_then(Operation::decode) {
+            None => Reply::Denied(Denial::Malformed).encode(),
+            Some(Operation::AddGeneration(signed)) => {
+                let block = (position.height, timestamp);
+                self.registry.add_generation(view, (key, &signed), block, &self.cluster)?.encode()
+            }
+            // The proposer's vote may be the only one needed.
+            Some(Operation::Propose(motion)) => {
+                let reply = if is_full {
+                    governance::Reply::Denied(governance::Denial::BlockFull)
+                } else if store_motions::is_recovering(view)? {
+                    governance::Reply::Denied(governance::Denial::RecoveryUnfinished)
+                } else {
+                    self.registry.propose_extended(
+                        view,
+                        (key, sender),
+                        (request.digest(), &motion),
+                        timestamp,
+                    )
+                };
+                self.run_if_approved(view, reply, (key, position, timestamp))?.encode()
+            }
+            Some(_) if is_full => Reply::Denied(Denial::BlockFull).encode(),
+            Some(read) => self.read_extended(&*view, &read)?.encode(),
+        })
+    }
+
+    /// Runs an operation that [only reads](Operation::is_read).
+    pub(super) fn read_extended(
+        &self,
+        state: &dyn TableReader,
+        read: &Operation,
+    ) -> Result<Reply, StorageError> {
+        Ok(match read {
+            Operation::ListSeals => Reply::Seals(self.registry.seals().clone()),
+            Operation::ShowGeneration { prefix, number } => {
+                let found = Generation::load(state, prefix, *number)?.map(Box::new);
+                found.map_or(Reply::Denied(Denial::UnknownGeneration), Reply::Generation)
+            }
+            Operation::CheckPrefix { prefix, organization } => {
+                let checked = self.registry.check_new_prefix(state, prefix, organization)?;
+                checked.map_or_else(Reply::Denied, |()| Reply::Done)
+            }
+            Operation::ListProposals => {
+                Reply::Proposals(self.registry.extended_proposals().clone())
+            }
+            Operation::ListEventPrefixes => {
+                Reply::EventPrefixes(self.registry.event_prefixes().clone())
+            }
+            Operation::AddGeneration(_) | Operation::Propose(_) => Reply::Denied(Denial::Malformed),
+        })
+    }
+}
