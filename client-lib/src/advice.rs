@@ -38,13 +38,13 @@ impl Client {
 
     /// Names the field for which an application takes this input for malformed, if the replicas can.
     pub async fn explain(&self, kind: Kind, application: &str, json: &str) -> Option<String> {
-        let input = if kind == Kind::Call { Input::Call } else { Input::Query };
+        let input = input_of(kind);
         let advice =
             self.advice(&Inquiry::Explain(application.to_owned(), input, json.to_owned())).await;
         if let Advice::Explanation(words) = advice { Some(words) } else { None }
     }
 
-    /// Says why an application refused this input, with the field if the input is malformed.
+    /// Says why an application refused this input, with the field if the input is malformed, or the message of a panic.
     #[doc(hidden)]
     pub async fn refusal_in_words(
         &self,
@@ -53,12 +53,16 @@ impl Client {
         application: &str,
         json: &str,
     ) -> String {
-        let field = if *failure == Failure::Malformed {
+        let words = if *failure == Failure::Malformed {
             Box::pin(self.explain(kind, application, json)).await
+        } else if *failure == Failure::Panicked {
+            // The ledger does not record the message. The rows may have changed since, so the panic may not recur.
+            let again = Box::pin(self.dry_run(application, input_of(kind), json)).await;
+            again.ok().filter(|it| it.reply == Err(Failure::Panicked)).map(|it| it.remark)
         } else {
             None
         };
-        reason_with(failure, field.as_deref())
+        reason_with(failure, words.as_deref())
     }
 
     /// The advice of a quorum, or else of f+1 replicas, since their programs may differ.
@@ -73,4 +77,11 @@ impl Client {
         }
         Advice::None
     }
+}
+
+/// The input that a request of this kind has.
+#[doc(hidden)]
+#[must_use]
+pub fn input_of(kind: Kind) -> Input {
+    if kind == Kind::Call { Input::Call } else { Input::Query }
 }

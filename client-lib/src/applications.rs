@@ -14,6 +14,8 @@
 //! # }
 //! ```
 
+pub use conclave_consensus::execution::applications::DryRun;
+
 use conclave_application::{Application, Json};
 use conclave_config::ExitCode;
 use conclave_consensus::clients::client::client_core::Proven;
@@ -22,7 +24,7 @@ use conclave_consensus::clients::receipt::Receipt;
 use conclave_consensus::common::epoch_chain::EpochLink;
 use conclave_consensus::common::outcome::{Outcome, Refusal};
 use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::applications::{Answer, Failure, Kind, Request};
+use conclave_consensus::execution::applications::{Answer, Failure, Inquiry, Kind, Request};
 use conclave_consensus::execution::governance::{Deployments, Operation, Reply};
 use conclave_consensus::execution::kv;
 use conclave_consensus::execution::sessions::RequestPosition;
@@ -30,6 +32,7 @@ use serde::de::IgnoredAny;
 use std::time::{Duration, Instant};
 
 use crate::client::Client;
+use crate::dry_run::{check_unopened, now};
 use crate::error::ClientError;
 use crate::governing::GovernError;
 use crate::text::printable;
@@ -70,7 +73,7 @@ impl Client {
     /// Calls an application, and returns when the result is final and proven. The call takes effect at most once, and
     /// exactly once if this succeeds.
     ///
-    /// If the organization has used up its fuel in a block, the application does not run there. The call is then
+    /// If the organization has used too much fuel lately, the application does not run. The call is then
     /// submitted again, until half of the timeout has passed.
     ///
     /// # Errors
@@ -82,7 +85,8 @@ impl Client {
         self.call_json(A::NAME, &encode(call)?).await?.decode()
     }
 
-    /// Queries an application. A query is ordered only if [`Self::transact`] would order a read.
+    /// Queries an application. A query is ordered only if [`Self::transact`] would order a read. Otherwise it sees
+    /// this machine's time, from cluster version 4 on, unless the last block's is later.
     ///
     /// # Errors
     /// As [`Self::call_application`].
@@ -131,12 +135,14 @@ impl Client {
 
     async fn invoke(&self, request: Request<'_>) -> Result<Replied<String>, ApplicationError> {
         let (called, writes) = (Instant::now(), request.kind == Kind::Call);
+        check_unopened(request.json)?;
         let mut operations = request.encode();
         self.check_size(&operations).await.map_err(ClientError::Refused)?;
         if !writes
             && !self.orders_reads()
-            && let Some(state) =
-                self.read_unordered(operations.clone(), self.consistency(), called).await?
+            && let Some(state) = self
+                .read_unordered(self.unordered(request).await, self.consistency(), called)
+                .await?
         {
             return Replied::at(state.height).answered(&state.answer);
         }
@@ -150,6 +156,15 @@ impl Client {
             tokio::time::sleep(pause).await;
             (operations, pause) = (request.encode(), PAUSE_MAX.min(2 * pause));
         }
+    }
+
+    /// The operations of a query that is not ordered. They have this machine's time if the replicas know what to do with it.
+    async fn unordered(&self, query: Request<'_>) -> Vec<u8> {
+        if !self.has_version_4().await {
+            return query.encode();
+        }
+        let (application, json) = (query.application.to_owned(), query.json.to_owned());
+        Inquiry::Query { application, json, time: now() }.encode()
     }
 }
 

@@ -3,6 +3,7 @@
 //! They are public only because the command line is another crate. Like all items that are marked `#[doc(hidden)]`, they
 //! are not part of the library's interface, and any release may change them.
 
+pub use crate::advice::input_of;
 pub use crate::browse::receipts::BEFORE_VERSION_3;
 pub use crate::lease::clock::{since_boot, sleep_while};
 pub use crate::proven_height::proven_height;

@@ -10,10 +10,12 @@ use conclave_consensus::common::membership::{ClientEntry, Member};
 use conclave_consensus::common::message::SignedRequest;
 use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::types::{ClientId, Sequence, Timestamp};
+use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::governance::{Denial, Operation, Overview, Reply, extended};
 use std::time::{Duration, Instant};
 
 use crate::client::Client;
+use crate::dry_run::check_unopened;
 use crate::error::ClientError;
 
 /// The result of an operation of governance that was not denied.
@@ -83,19 +85,82 @@ impl Client {
     /// [`GovernError::Denied`] or [`GovernError::NotSwitched`] when the cluster said no; otherwise as
     /// [`Self::transact`].
     pub async fn govern(&self, operation: &Operation) -> Result<Governed, GovernError> {
-        let operations = operation.encode();
+        let called = Instant::now();
+        if let Operation::Recover(part) = operation {
+            self.check_rows(part, called).await?;
+        }
+        if let Operation::Propose { motion, .. } = operation {
+            motion.deployment().map_or(Ok(()), |(deploy, _)| check_unopened(&deploy.setup))?;
+        }
+        self.order_governance(operation.encode(), !operation.is_read(), called).await
+    }
+
+    /// Opens a proposal for a motion of cluster version 4. [`Self::govern`] approves and withdraws it like any other.
+    ///
+    /// # Errors
+    /// As [`Self::govern`].
+    pub async fn propose_extended(
+        &self,
+        motion: &extended::Motion,
+    ) -> Result<Governed, GovernError> {
+        let called = Instant::now();
+        if let extended::Motion::Configure { setup, .. } = motion {
+            check_unopened(setup)?;
+        }
+        if !self.has_version_4().await
+            && !self.overview().await?.configuration.has(ClusterVersion::FOURTH)
+        {
+            return Err(
+                ClientError::Invalid("this proposal needs cluster version 4".to_owned()).into()
+            );
+        }
+        self.order_governance(extended::Operation::Propose(motion.clone()).encode(), true, called)
+            .await
+    }
+
+    /// Reads those proposals, which an [`Overview`] does not have. There are none before cluster version 4.
+    ///
+    /// # Errors
+    /// As [`Self::transact`].
+    pub async fn extended_proposals(
+        &self,
+        consistency: Consistency,
+    ) -> Result<extended::Proposals, ClientError> {
+        let reply = self
+            .read_extended(&extended::Operation::ListProposals, consistency, Instant::now())
+            .await?;
+        Ok(if let Some(extended::Reply::Proposals(listed)) = reply {
+            listed
+        } else {
+            extended::Proposals::default()
+        })
+    }
+
+    /// The consistency of [`Self::inquire`]. A stale read needs only f+1 replicas, so owners can still inspect a cluster that has
+    /// lost its quorum.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn consistency_of_inquiries(&self) -> Consistency {
+        if self.genesis().faults().replicas_may_lie() {
+            Consistency::Stale
+        } else {
+            self.consistency()
+        }
+    }
+
+    async fn order_governance(
+        &self,
+        operations: Vec<u8>,
+        writes: bool,
+        called: Instant,
+    ) -> Result<Governed, GovernError> {
         let (bytes, limit) =
             (operations.len(), GOVERNANCE_BYTES_MAX - SignedRequest::OVERHEAD_BYTES);
         if bytes > limit {
             let text = format!("the operation has {bytes} bytes; at most {limit} are allowed");
             return Err(ClientError::Invalid(text).into());
         }
-        let called = Instant::now();
-        if let Operation::Recover(part) = operation {
-            self.check_rows(part, called).await?;
-        }
-        let ordered = self.order(operations, !operation.is_read(), called);
-        let Proven { completion, links } = ordered.await?;
+        let Proven { completion, links } = self.order(operations, writes, called).await?;
         let header = &completion.proof.block.header;
         let governed = match &completion.outcome {
             Outcome::Executed(result) => Governed::new(result, header.height, header.timestamp)?,
@@ -121,9 +186,7 @@ impl Client {
     /// # Errors
     /// As [`Self::govern`].
     pub async fn inquire(&self, operation: &Operation) -> Result<Governed, GovernError> {
-        // A stale read needs only f+1 replicas, so owners can still inspect a cluster that has lost its quorum.
-        let may_lie = self.genesis().faults().replicas_may_lie();
-        let consistency = if may_lie { Consistency::Stale } else { self.consistency() };
+        let consistency = self.consistency_of_inquiries();
         if operation.is_read()
             && let Some(state) =
                 self.read_unordered(operation.encode(), consistency, Instant::now()).await?

@@ -198,9 +198,11 @@ pub mod client;
 mod connection;
 mod crowded_out;
 mod driver;
+mod dry_run;
 pub mod error;
 #[cfg(feature = "etcd")]
 mod etcd;
+pub mod events;
 #[doc(hidden)]
 pub mod for_cli;
 mod gathering;
@@ -233,6 +235,7 @@ pub use conclave_consensus::clients::lock::{
     Fence, FenceError, FencingToken, TokenError, VerifiedToken,
 };
 pub use error::{ClientError, ErrorKind};
+pub use events::{EventError, Events};
 pub use governing::{GovernError, Governed};
 pub use lease::{KeepAlive, Lease, LeaseLost, TimeToLive};
 pub use listing::Listed;

@@ -16,7 +16,7 @@ use conclave_consensus::clients::receipt::application_words;
 use conclave_consensus::common::membership::Member;
 use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::types::{ClientId, Sequence, Timestamp};
-use conclave_consensus::common::{tagged, wire};
+use conclave_consensus::common::wire;
 use conclave_consensus::execution::governance;
 use conclave_consensus::execution::kv::{KeyChange, KeyValue, changes_of};
 use conclave_consensus::execution::sessions::RequestPosition;
@@ -609,7 +609,6 @@ fn found_in_entry(key: &[u8], entry: &Entry) -> Vec<Found> {
 }
 
 fn governance_reply(entry: &Entry) -> Option<governance::Reply> {
-    tagged::body(tagged::GOVERNANCE, entry.request.operations()?)?;
     let outcome = wire::decode(&entry.result, wire::FRAME_BYTES_MAX).ok()?;
     let Outcome::Executed(result) = outcome else { return None };
     governance::Reply::decode(&result)

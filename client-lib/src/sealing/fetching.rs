@@ -135,7 +135,7 @@ impl Client {
             return Ok(());
         }
         let began = Instant::now();
-        let list = match self.read_seals(&Operation::ListSeals, consistency, called).await? {
+        let list = match self.read_extended(&Operation::ListSeals, consistency, called).await? {
             Some(Reply::Seals(list)) => list,
             // A cluster before version 4 refuses the read.
             None => Seals::default(),
@@ -191,7 +191,7 @@ impl Client {
             return Ok(Vec::new());
         };
         let read = Operation::ShowGeneration { prefix, number };
-        match self.read_seals(&read, consistency, called).await? {
+        match self.read_extended(&read, consistency, called).await? {
             Some(Reply::Generation(signed)) => {
                 Ok(self.unwrap(signed.value).await?.unwrap_or_default())
             }
@@ -200,7 +200,7 @@ impl Client {
     }
 
     /// Has an operation ordered. Returns its block and its reply, which is `None` before cluster version 4.
-    pub(super) async fn order_seals(
+    pub(super) async fn order_extended(
         &self,
         operation: &Operation,
         called: Instant,
@@ -225,7 +225,7 @@ impl Client {
         consistency: Consistency,
         called: Instant,
     ) -> Result<bool, ClientError> {
-        let Some(Reply::Generation(signed)) = self.read_seals(read, consistency, called).await?
+        let Some(Reply::Generation(signed)) = self.read_extended(read, consistency, called).await?
         else {
             return Ok(false);
         };
@@ -250,7 +250,7 @@ impl Client {
     }
 
     /// Runs an operation that only reads. Its reply is `None` before cluster version 4.
-    pub(super) async fn read_seals(
+    pub(crate) async fn read_extended(
         &self,
         read: &Operation,
         consistency: Consistency,
@@ -266,12 +266,12 @@ impl Client {
             return decode(&state.answer);
         }
         for _ in 1..ATTEMPTS_MAX {
-            match self.order_seals(read, called).await?.1 {
+            match self.order_extended(read, called).await?.1 {
                 Some(Reply::Denied(Denial::BlockFull)) => {}
                 reply => return Ok(reply),
             }
         }
-        Ok(self.order_seals(read, called).await?.1)
+        Ok(self.order_extended(read, called).await?.1)
     }
 
     /// `None` once the call's time is up. Its read then fails at once, with the reason.

@@ -23,11 +23,13 @@
 //! ```
 
 mod fetching;
+mod inputs;
 mod owner;
 mod reading;
 mod writing;
 
 pub use conclave_consensus::clients::sealing::Draft;
+pub use conclave_consensus::clients::sealing::inputs::Wrapped;
 pub use conclave_consensus::execution::governance::seals::{Generation, Recipient, Seal, Seals};
 pub use conclave_crypto::envelope::Opening;
 pub use owner::SealChange;

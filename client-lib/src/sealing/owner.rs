@@ -160,7 +160,7 @@ impl Client {
         let signed = Signed::try_sign(generation.clone(), self.secret_key(), &self.cluster())
             .map_err(ClientError::from)?;
         let (height, reply) =
-            self.order_seals(&Operation::AddGeneration(Box::new(signed)), called).await?;
+            self.order_extended(&Operation::AddGeneration(Box::new(signed)), called).await?;
         require_done(reply)?;
         let announced = self.until_announced(height, called).await;
         self.remember(&generation)?;
@@ -255,7 +255,7 @@ impl Client {
     async fn check_new_prefix(&self, prefix: &str, organization: &str) -> Result<(), GovernError> {
         let (prefix, organization) = (prefix.to_owned(), organization.to_owned());
         let check = Operation::CheckPrefix { prefix, organization };
-        require_done(self.read_seals(&check, Consistency::Linearizable, Instant::now()).await?)
+        require_done(self.read_extended(&check, Consistency::Linearizable, Instant::now()).await?)
     }
 
     fn first_draft(

@@ -120,7 +120,11 @@ impl Client {
         left
     }
 
-    async fn fetch_to_read(&self, sealed: &[Stored], called: Instant) -> Result<(), ClientError> {
+    pub(super) async fn fetch_to_read(
+        &self,
+        sealed: &[Stored],
+        called: Instant,
+    ) -> Result<(), ClientError> {
         self.seal_state().reload_if_due();
         if self.missing(&self.seal_state().keyring.read(), sealed, false).is_none() {
             return Ok(());

@@ -1,0 +1,77 @@
+//! Dry runs: all that a call would do now. No ledger records one, but the replicas see its input.
+
+use conclave_application::Input;
+use conclave_consensus::clients::frames::read_wire::Consistency;
+use conclave_consensus::clients::sealing::inputs::{OPENED, has_opened};
+use conclave_consensus::common::types::Timestamp;
+use conclave_consensus::common::version::ClusterVersion;
+use conclave_consensus::execution::applications::{Advice, DryRun, Inquiry};
+use std::time::{Instant, UNIX_EPOCH};
+
+use crate::client::Client;
+use crate::error::ClientError;
+
+/// Replicas at different heights disagree if the rows that a run reads have changed in between. Calls have no such problem.
+const ATTEMPTS_MAX: usize = 8;
+
+impl Client {
+    /// Tries a call or a query on the present rows, or with [`Input::Setup`] and an owner's key a configuration. Nothing changes.
+    /// A refusal is a result here, with its fuel and the message of a panic.
+    ///
+    /// # Errors
+    /// Before cluster version 4, when the replicas do not agree, and as [`Self::transact`].
+    pub async fn dry_run(
+        &self,
+        application: &str,
+        input: Input,
+        json: &str,
+    ) -> Result<DryRun, ClientError> {
+        check_unopened(json)?;
+        let called = Instant::now();
+        if !self.has_version_4().await {
+            // The client may only have failed to reach the cluster, which this tells.
+            self.read_unordered(Inquiry::Forms(String::new()).encode(), Consistency::Stale, called)
+                .await?;
+        }
+        if !self.has_version_4().await {
+            return Err(ClientError::Invalid("a dry run needs cluster version 4".to_owned()));
+        }
+        let (application, json) = (application.to_owned(), json.to_owned());
+        let operations = Inquiry::DryRun { application, input, json, time: now() }.encode();
+        self.check_size(&operations).await.map_err(ClientError::Refused)?;
+        for _ in 0..ATTEMPTS_MAX {
+            let read = self.read_unordered(operations.clone(), Consistency::Linearizable, called);
+            let Some(state) = read.await? else { continue };
+            let Advice::DryRun(result) = Advice::decode(&state.answer) else {
+                let why = "only a client's key can try a call or a query, and only an owner's a configuration";
+                return Err(ClientError::Invalid(why.to_owned()));
+            };
+            return Ok(result);
+        }
+        let why = "no quorum of the replicas agrees on the dry run: too few reply, or its rows keep changing; try again";
+        Err(ClientError::Answer(why.to_owned()))
+    }
+
+    /// Whether the cluster is known to have version 4. A new client waits a moment to hear of it.
+    pub(crate) async fn has_version_4(&self) -> bool {
+        if self.cluster_version() < ClusterVersion::FOURTH {
+            self.catch_up().await;
+        }
+        self.cluster_version() >= ClusterVersion::FOURTH
+    }
+}
+
+/// This machine's time.
+pub(crate) fn now() -> Timestamp {
+    Timestamp(UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64)
+}
+
+/// Refuses an input that has the value of an envelope, before any replica sees it.
+pub(crate) fn check_unopened(json: &str) -> Result<(), ClientError> {
+    if has_opened(json) {
+        return Err(ClientError::Invalid(format!(
+            "the input has a field {OPENED}, which would publish a sealed value, so nothing was sent; remove the field"
+        )));
+    }
+    Ok(())
+}

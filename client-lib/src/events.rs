@@ -1,0 +1,222 @@
+//! The events of an application: complete, in order, and each confirmed by f+1 replicas. They need cluster version 4.
+//!
+//! ```no_run
+//! use conclave_client_lib::events::EventId;
+//!
+//! # async fn example(client: conclave_client_lib::Client, stored: EventId) -> Result<(), conclave_client_lib::EventError> {
+//! let mut events = client.events("invoices", Some(stored)).await?;
+//! loop {
+//!     let event = events.next().await?;
+//!     // Store `event.id` in the same transaction as the event's effects.
+//!     println!("{} {}", event.record.kind, event.record.data);
+//! }
+//! # }
+//! ```
+
+pub use conclave_consensus::clients::events::{Event, Gap};
+pub use conclave_consensus::execution::applications::{EventId, EventRecord};
+
+use conclave_config::ExitCode;
+use conclave_consensus::clients::client::watch::WatchOptions;
+use conclave_consensus::clients::events::EventCursor;
+use conclave_consensus::clients::frames::read_wire::Consistency;
+use conclave_consensus::common::wire;
+use conclave_consensus::execution::applications::EventHead;
+use conclave_consensus::execution::governance::EventPrefixes;
+use conclave_consensus::execution::governance::extended::{Operation, Reply};
+use conclave_consensus::execution::kv::call::{CallError, EventKind, KeyRange, Range};
+use std::collections::VecDeque;
+use std::time::{Duration, Instant};
+
+use crate::call_failure::CallFailure;
+use crate::client::Client;
+use crate::error::{ClientError, ErrorKind};
+use crate::text::shown;
+use crate::watch::{WatchError, Watcher};
+
+/// The pause before a stream tries again to reach the cluster.
+const RETRY: Duration = Duration::from_millis(200);
+
+/// A stream of events. Dropping it ends the stream.
+#[derive(Debug)]
+pub struct Events {
+    client: Client,
+    cursor: EventCursor,
+    unread: VecDeque<Event>,
+    source: Source,
+}
+
+#[derive(Debug)]
+enum Source {
+    Listing,
+    /// The listing has reached the newest event, and this watch has yet to begin.
+    Listed(WatchOptions),
+    Watch(Box<Watcher>),
+    Ended(Gap),
+}
+
+/// The reason why a stream of events cannot begin or go on.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum EventError {
+    /// No module of an application with this name has ever had events.
+    #[error("no application {} has events; only a module that emits some has, from cluster version 4 on", shown(.0, 80))]
+    NoEvents(String),
+    /// The ledger does not go on from the consumer's last event.
+    #[error(transparent)]
+    Gap(#[from] Gap),
+    /// As for a listing.
+    #[error(transparent)]
+    Read(#[from] CallFailure),
+}
+
+impl Client {
+    /// Follows the events of an application: those after the one with this id, or else from the oldest that is kept. To demand
+    /// all, pass [`EventId::BEGINNING`].
+    ///
+    /// # Errors
+    /// [`EventError`]. An id that the ledger does not have is an error here already.
+    pub async fn events(
+        &self,
+        application: &str,
+        after: Option<EventId>,
+    ) -> Result<Events, EventError> {
+        let cursor = EventCursor::new(self.event_prefix(application).await?, after);
+        // A stale listing could lack the consumer's last event.
+        let client = self.clone().with_consistency(Consistency::Linearizable);
+        let mut events =
+            Events { client, cursor, unread: VecDeque::new(), source: Source::Listing };
+        events.fetch().await.map(|()| events)
+    }
+
+    /// The newest events of an application, at most `count`, the oldest first.
+    ///
+    /// # Errors
+    /// [`EventError`].
+    pub async fn recent_events(
+        &self,
+        application: &str,
+        count: u32,
+    ) -> Result<Vec<Event>, EventError> {
+        let prefix = self.event_prefix(application).await?;
+        let values = async |keys| self.list(&Range::new(keys)).await.map(|it| it.result.entries);
+        let head = values(KeyRange::key(EventHead::key(&prefix))).await?.pop();
+        let head =
+            head.and_then(|it| wire::decode::<EventHead>(&it.value, wire::FRAME_BYTES_MAX).ok());
+        let end = head.unwrap_or_default().newest.number + 1;
+        let from = EventId::key(&prefix, end.saturating_sub(count.into()));
+        let rows = values(KeyRange { from, to: Some(EventId::key(&prefix, end)) }).await?;
+        Ok(EventCursor::new(prefix, None)
+            .on_rows(rows.iter().map(|it| (&it.key[..], &it.value[..])))?)
+    }
+
+    /// The prefix of each application's events, read as by [`Self::inquire`]. There are none before cluster version 4.
+    ///
+    /// # Errors
+    /// As [`Self::transact`].
+    pub async fn event_prefixes(&self) -> Result<EventPrefixes, ClientError> {
+        self.read_event_prefixes(self.consistency_of_inquiries()).await
+    }
+
+    /// Only a prefix that is closed to writers counts, or a writer could plant events.
+    async fn event_prefix(&self, application: &str) -> Result<String, EventError> {
+        // A prefix never changes, so only its absence can be stale.
+        for consistency in [self.consistency_of_inquiries(), Consistency::Linearizable] {
+            let mut listed =
+                self.read_event_prefixes(consistency).await.map_err(CallFailure::from)?;
+            if let Some(prefix) = listed.0.remove(application) {
+                return Ok(prefix);
+            }
+        }
+        Err(EventError::NoEvents(application.to_owned()))
+    }
+
+    async fn read_event_prefixes(
+        &self,
+        consistency: Consistency,
+    ) -> Result<EventPrefixes, ClientError> {
+        let reply =
+            self.read_extended(&Operation::ListEventPrefixes, consistency, Instant::now()).await?;
+        Ok(if let Some(Reply::EventPrefixes(listed)) = reply {
+            listed
+        } else {
+            EventPrefixes::default()
+        })
+    }
+}
+
+impl Events {
+    /// Waits for the next event, also while the cluster cannot be reached. Nothing is lost if the future is dropped.
+    ///
+    /// # Errors
+    /// When events were forgotten before they were read, the ledger went back, or the client can no longer read.
+    pub async fn next(&mut self) -> Result<Event, EventError> {
+        loop {
+            if let Some(event) = self.unread.pop_front() {
+                return Ok(event);
+            }
+            match self.fetch().await {
+                Err(error) if error.passes() => tokio::time::sleep(RETRY).await,
+                fetched => fetched?,
+            }
+        }
+    }
+
+    /// As [`Self::next`], but `None` once the stream has caught up with the ledger, and an error if the cluster cannot be reached.
+    ///
+    /// # Errors
+    /// As [`Client::events`].
+    pub async fn next_stored(&mut self) -> Result<Option<Event>, EventError> {
+        while self.unread.is_empty() && matches!(self.source, Source::Listing | Source::Ended(_)) {
+            self.fetch().await?;
+        }
+        Ok(self.unread.pop_front())
+    }
+
+    /// Takes one step, which may bring events.
+    async fn fetch(&mut self) -> Result<(), EventError> {
+        let found = match &mut self.source {
+            Source::Ended(gap) => Err(*gap),
+            Source::Listing => {
+                let paged = self.client.first_page(&self.cursor.listing()).await?;
+                self.cursor.on_page(&paged.page, paged.revision).map(|(events, watch)| {
+                    self.source = watch.map_or(Source::Listing, Source::Listed);
+                    events
+                })
+            }
+            Source::Listed(options) => {
+                self.source = Source::Watch(Box::new(self.client.watch(options.clone()).await?));
+                return Ok(());
+            }
+            Source::Watch(watcher) => match watcher.next().await {
+                Ok(changes) => {
+                    let puts = changes.events.iter().filter(|it| it.kind == EventKind::Put);
+                    self.cursor.on_rows(puts.map(|it| (&it.entry.key[..], &it.entry.value[..])))
+                }
+                // The listing also tells why a client has stopped.
+                Err(WatchError::Compacted(_) | WatchError::Stopped) => {
+                    self.source = Source::Listing;
+                    return Ok(());
+                }
+            },
+        };
+        self.unread.extend(found.inspect_err(|gap| self.source = Source::Ended(*gap))?);
+        Ok(())
+    }
+}
+
+impl EventError {
+    /// The exit code of a process that ends with this error.
+    #[must_use]
+    pub fn exit_code(&self) -> ExitCode {
+        if let Self::Read(failure) = self { failure.exit_code() } else { ExitCode::Refused }
+    }
+
+    /// Whether a later attempt may succeed.
+    fn passes(&self) -> bool {
+        use ErrorKind::{Busy, NotSent, OutcomeUnknown, Unreachable};
+        matches!(self, Self::Read(CallFailure::Refused(CallError::Compacted { .. })))
+            || matches!(self, Self::Read(CallFailure::Client(error))
+                if matches!(error.kind(), Unreachable | NotSent | OutcomeUnknown | Busy))
+    }
+}
