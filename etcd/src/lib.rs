@@ -56,7 +56,7 @@ mod watch;
 pub use cluster::{Cluster, ClusterError, MayHold, Pending, RenewedLease, TimeToLive, Watches};
 pub use gateway::{Identity, Options};
 pub use log::{WriteOutcome, position_text};
-pub use own::{OwnResponse, OwnRoutes, Route};
+pub use own::{EventStream, OwnResponse, OwnRoutes, Route};
 pub use server::{ListenError, Server};
 pub use tls::{Tls, TlsError};
 

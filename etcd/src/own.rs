@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use futures_util::stream::BoxStream;
 use http::StatusCode;
 use http::request::Parts;
 use serde_json::json;
@@ -20,7 +21,18 @@ pub trait OwnRoutes: Send + Sync {
     /// # Errors
     /// The response, if the head alone is a reason to refuse the request.
     fn route(&self, head: &Parts) -> Result<Route<'_>, OwnResponse>;
+
+    /// Begins a stream of server-sent events, if the request asks for one. This is asked before [`Self::route`].
+    fn events<'a>(
+        &'a self,
+        _head: &'a Parts,
+    ) -> Option<BoxFuture<'a, Result<EventStream, OwnResponse>>> {
+        None
+    }
 }
+
+/// The body of a response with server-sent events, in parts that each end an event.
+pub type EventStream = BoxStream<'static, Bytes>;
 
 /// One request's route.
 pub struct Route<'a> {

@@ -1,8 +1,11 @@
 //! Maps each request that is admitted to its handler, and counts it.
 
-use http::header::{ALLOW, CONTENT_TYPE};
+use futures_util::StreamExt as _;
+use http::header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE};
 use http::request::Parts;
 use http::{HeaderName, HeaderValue, Request, Response, StatusCode, Version};
+use http_body_util::StreamBody;
+use hyper::body::Frame;
 use std::sync::Arc;
 use std::time::Instant;
 use tonic::body::Body;
@@ -13,7 +16,7 @@ use crate::exchange::Exchange;
 use crate::gateway::Gateway;
 use crate::log::position_text;
 use crate::methods::{Codec, Method, Unread};
-use crate::own::{self, OwnResponse, OwnRoutes};
+use crate::own::{self, EventStream, OwnResponse, OwnRoutes};
 use crate::status::own;
 use crate::{admission, json, probes};
 
@@ -39,10 +42,19 @@ pub(crate) async fn respond(
     let (mut response, failure) = if let Some(routes) =
         routes.filter(|_| head.uri.path().starts_with(own::PREFIX))
     {
-        own_response(match refusal {
-            Some(why) => OwnResponse::error(StatusCode::FORBIDDEN, "forbidden", why),
-            None => serve_own(&gateway, routes, &head, body, &mut exchange).await,
-        })
+        match (refusal, routes.events(&head)) {
+            (Some(why), _) => {
+                own_response(OwnResponse::error(StatusCode::FORBIDDEN, "forbidden", why))
+            }
+            (None, Some(events)) => {
+                exchange.method = "events";
+                gateway.budget.discard(body).await;
+                events.await.map_or_else(own_response, |it| (event_response(&gateway, it), None))
+            }
+            (None, None) => {
+                own_response(serve_own(&gateway, routes, &head, body, &mut exchange).await)
+            }
+        }
     } else {
         let codec = codec(&head);
         let served = match refusal {
@@ -157,6 +169,17 @@ async fn serve_own(
     }
 }
 
+/// The stream ends when the gateway stops, and its client then resumes elsewhere.
+fn event_response(gateway: &Gateway, events: EventStream) -> Response<Body> {
+    let frames = events.take_until(gateway.stopping()).map(|it| Ok::<_, Status>(Frame::data(it)));
+    let mut response = Response::new(Body::new(StreamBody::new(frames)));
+    let headers = [(CONTENT_TYPE, "text/event-stream"), (CACHE_CONTROL, "no-store")];
+    response
+        .headers_mut()
+        .extend(headers.map(|(name, value)| (name, HeaderValue::from_static(value))));
+    response
+}
+
 /// The response, and the gRPC code under which the metrics count its failure.
 fn own_response(
     OwnResponse { status, json, allow, .. }: OwnResponse,
@@ -168,7 +191,7 @@ fn own_response(
         ..400 => None,
         403 => Some(Code::PermissionDenied),
         404 => Some(Code::NotFound),
-        409 | 422 => Some(Code::FailedPrecondition),
+        409 | 410 | 422 => Some(Code::FailedPrecondition),
         429 => Some(Code::ResourceExhausted),
         500.. => Some(Code::Unavailable),
         _ => Some(Code::InvalidArgument),

@@ -11,6 +11,7 @@ use conclave_consensus::execution::applications::{Failure as Reason, Kind};
 use super::common::json_input::read_json;
 use super::common::receipt_file::ReceiptTo;
 use super::common::{Common, close};
+use super::dry_run;
 use super::output::{Failure, Format, Table, print};
 
 /// Arguments of `call` and `query`.
@@ -23,6 +24,9 @@ pub(super) struct Invoke {
     /// The input; - reads it from standard input
     #[arg(allow_negative_numbers = true)]
     json: String,
+    /// Changes nothing, and shows the reply, the writes, the events and the fuel; the replicas see the input
+    #[arg(long, conflicts_with = "receipt")]
+    dry_run: bool,
     #[command(flatten)]
     receipt: ReceiptTo,
 }
@@ -30,6 +34,9 @@ pub(super) struct Invoke {
 impl Invoke {
     pub(super) async fn run(self, kind: Kind, common: &Common) -> Result<ExitCode, Failure> {
         let json = read_json("input", self.json).await?;
+        if self.dry_run {
+            return dry_run::run(&self.name, kind, &json, common).await;
+        }
         let client = common.connect_for(&self.receipt)?;
         let mut receipt = self.receipt.open(client.genesis()).await?;
         let result = match kind {
@@ -40,7 +47,7 @@ impl Invoke {
             Kind::Query => receipt.beside(&client, client.query_json(&self.name, &json)).await,
         };
         let explained = match &result {
-            Err(ApplicationError::Refused(it)) if it.reply == Reason::Malformed => {
+            Err(ApplicationError::Refused(it)) if it.reply.is_of_application() => {
                 Some(client.refusal_in_words(&it.reply, kind, &self.name, &json).await)
             }
             _ => None,

@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 const GROUPS: [(&str, &[&str]); 11] = [
     ("Read and write", &["put", "get", "delete", "cas", "txn", "compact", "watch", "import"]),
     ("Confidential values", &["sealed"]),
-    ("Applications", &["call", "query", "applications", "application"]),
+    ("Applications", &["call", "query", "events", "applications", "application"]),
     ("Leases, locks and elections", &["lease", "lock", "elect", "token"]),
     ("Serve etcd's API", &["gateway"]),
     ("Inspect a cluster", &["status", "doctor", "view", "members", "organizations", "limits"]),

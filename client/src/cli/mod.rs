@@ -20,6 +20,8 @@ mod common;
 mod coordination;
 mod demo;
 mod deployments;
+mod dry_run;
+mod events;
 #[doc(hidden)]
 pub mod for_demo;
 mod gateway;
@@ -80,6 +82,8 @@ enum Command {
     Call(application::Invoke),
     /// Queries an application, which only reads its rows
     Query(application::Invoke),
+    /// Prints the events of an application, and follows it
+    Events(events::Events),
     /// Lists the applications with their versions and prefixes
     Applications(deployments::List),
     /// Makes and builds the project of an application
@@ -228,6 +232,7 @@ fn dispatch(arguments: Arguments) -> Result<ExitCode, Failure> {
         Command::Compact(command) => common.block_on(command.run(common)),
         Command::Call(command) => common.block_on(command.run(Kind::Call, common)),
         Command::Query(command) => common.block_on(command.run(Kind::Query, common)),
+        Command::Events(command) => command.run(common),
         Command::Applications(command) => common.block_on(command.run(common)),
         Command::Application(command) => command.run(common),
         Command::Lease(command) => command.run(common),
@@ -304,6 +309,8 @@ mod tests {
             "conclave gateway --trusted-ca-file a",
             "conclave receipt verify",
             "conclave call bank",
+            "conclave call bank 1 --dry-run --receipt r",
+            "conclave events bank --after 7",
             "conclave propose deploy bank one",
             "conclave bench --call bank",
             "conclave lock",

@@ -90,7 +90,7 @@ impl Gateway {
         tokio::spawn(async move { refusals::check_namespace(&client, &namespace).await });
         options.logs_writes = self.log_writes;
         options.stale_reads = self.stale_reads;
-        options.own_routes = Some(Box::new(Api::new(backend.calls.clone(), self.allow_calls)));
+        options.own_routes = Some(Box::new(Api::new(&backend, self.allow_calls)));
         let metrics = metrics.map(|address| format!("http://{address}"));
         match common.format(Format::Simple) {
             Format::Json => print_json(&serde_json::json!({ "url": url, "metrics_url": metrics }))?,

@@ -5,11 +5,14 @@ use conclave_client_lib::error::ClientError;
 use conclave_client_lib::text::shown;
 use conclave_client_lib::{GovernError, Governed};
 use conclave_config::ExitCode;
+use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::common::version::ClusterVersion;
+use conclave_consensus::execution::governance::extended::Proposals;
 use conclave_consensus::execution::governance::{
-    ClientRow, Denial, Deployments, Operation, Overview, Proposal, Reply,
+    ClientRow, Denial, Deployments, Operation, Overview, Reply,
 };
 
+use super::any_proposal::AnyProposal;
 use crate::cli::output::Failure;
 
 /// The fewest digits that name a proposal or a key.
@@ -63,18 +66,38 @@ pub(in crate::cli) async fn send(
     client.govern(operation).await.map_err(explain)
 }
 
+/// Reads the proposals that an overview does not have, with every decision that was final before the call.
+pub(in crate::cli) async fn extended_proposals(
+    client: &Client,
+    overview: &Overview,
+) -> Result<Proposals, Failure> {
+    Ok(extended_proposals_as(Consistency::Linearizable, client, overview).await?)
+}
+
+/// As [`extended_proposals`], with another consistency.
+pub(in crate::cli) async fn extended_proposals_as(
+    consistency: Consistency,
+    client: &Client,
+    overview: &Overview,
+) -> Result<Proposals, ClientError> {
+    if overview.configuration.has(ClusterVersion::FOURTH) {
+        client.extended_proposals(consistency).await
+    } else {
+        Ok(Proposals::default())
+    }
+}
+
 /// The open proposal whose id begins with these digits.
 pub(in crate::cli) fn open_proposal<'a>(
-    overview: &'a Overview,
+    (overview, extended): (&'a Overview, &'a Proposals),
     digits: &str,
-) -> Result<&'a Proposal, Failure> {
-    let state = &overview.governance;
+) -> Result<AnyProposal<'a>, Failure> {
     // Closed proposals count too. Otherwise a proposer could withdraw one, and catch its votes with a similar id.
-    let open = state.proposals.iter().map(|proposal| (proposal, None));
-    let closed = state.closed.iter().map(|closed| (&closed.proposal, Some(closed.closing)));
-    match unique("proposal", digits, open.chain(closed), |(it, _)| it.id.to_string())? {
-        Some((proposal, None)) => Ok(proposal),
-        Some((_, Some(closing))) => Err(denied(&Denial::Closed(closing))),
+    let released = overview.governance.closed.iter().map(|it| (it.proposal.id, Err(it.closing)));
+    let closed = released.chain(extended.closed.iter().map(|it| (it.proposal.id, Err(it.closing))));
+    let open = AnyProposal::all(overview, extended).map(|it| (it.id(), Ok(it)));
+    match unique("proposal", digits, open.chain(closed), |(id, _)| id.to_string())? {
+        Some((_, found)) => found.map_err(|closing| denied(&Denial::Closed(closing))),
         None => Err(denied(&Denial::UnknownProposal)),
     }
 }
@@ -128,12 +151,20 @@ pub(super) fn unexpected() -> Failure {
 
 /// Refuses an operation that the cluster's version would deny as malformed.
 pub(super) fn require_version(overview: &Overview, operation: &Operation) -> Result<(), Failure> {
-    let version = operation.since();
+    require(overview, operation.since(), "this")
+}
+
+/// Refuses `what` before this cluster version.
+pub(super) fn require(
+    overview: &Overview,
+    version: ClusterVersion,
+    what: &str,
+) -> Result<(), Failure> {
     if overview.configuration.has(version) {
         return Ok(());
     }
     let why = format!(
-        "this needs cluster version {version}, to which the cluster switches once its operators have run `conclave-node consent {version}`"
+        "{what} needs cluster version {version}, to which the cluster switches once its operators have run `conclave-node consent {version}`"
     );
     Err(Failure::new(ExitCode::Refused, why))
 }
@@ -169,7 +200,11 @@ mod tests {
         overview.governance.proposals = vec![proposal(1, limit()), proposal(2, limit())];
         let (closing, at) = (Closing::Expired, Timestamp(0));
         overview.governance.closed.push(Closed { proposal: proposal(3, limit()), closing, at });
-        assert_eq!(open_proposal(&overview, "ABAB02").unwrap(), &overview.governance.proposals[1]);
+        let lists = (&overview, &Proposals::default());
+        assert_eq!(
+            open_proposal(lists, "ABAB02").unwrap().id(),
+            overview.governance.proposals[1].id
+        );
         for (digits, code, words) in [
             ("abab", ExitCode::InvalidInput, "more than one proposal"),
             ("ab", ExitCode::InvalidInput, "at least its first 4"),
@@ -177,7 +212,7 @@ mod tests {
             ("abab03", ExitCode::Refused, "it has expired"),
             ("abab04", ExitCode::Refused, "no open proposal with this id"),
         ] {
-            let failure = open_proposal(&overview, digits).unwrap_err();
+            let failure = open_proposal(lists, digits).unwrap_err();
             assert!(failure.code == code && failure.message.contains(words), "{failure:?}");
         }
     }

@@ -4,7 +4,7 @@ use conclave_client_lib::applications::reason;
 use conclave_client_lib::client::Client;
 use conclave_config::ExitCode;
 use conclave_consensus::execution::applications::Answer;
-use conclave_consensus::execution::governance::{Operation, Overview, Reply};
+use conclave_consensus::execution::governance::{Operation, Overview, Reply, extended};
 use serde_json::{Value, json};
 
 use super::vote::Vote;
@@ -15,11 +15,22 @@ use crate::cli::output::{Failure, Format, note, print, print_json, printable, wa
 
 /// An operation to send, with what it does in words.
 pub(super) struct Decision {
-    operation: Operation,
+    request: Request,
     subject: String,
+    /// The words for the application's part in a last vote, and for what that puts into force.
+    runs: [&'static str; 2],
     /// The options that the other owners' votes need.
     options: String,
 }
+
+/// An operation of either kind.
+#[expect(clippy::large_enum_variant, reason = "a command makes one")]
+pub(super) enum Request {
+    Released(Operation),
+    ProposeExtended(extended::Motion),
+}
+
+const DEPLOYMENT: [&str; 2] = ["deployment", "version"];
 
 /// A decision to send, or in words one that needs no sending.
 pub(super) enum Step {
@@ -30,7 +41,14 @@ pub(super) enum Step {
 impl Decision {
     /// An operation that says itself what it does.
     pub(super) fn of(operation: Operation) -> Self {
-        Self { subject: operation.to_string(), operation, options: String::new() }
+        let (subject, request) = (operation.to_string(), Request::Released(operation));
+        Self { request, subject, runs: DEPLOYMENT, options: String::new() }
+    }
+
+    /// A vote to configure an application.
+    pub(super) fn of_configuration(request: Request, motion: &extended::ListedMotion) -> Self {
+        let (subject, runs) = (motion.to_string(), ["configuration", "setup"]);
+        Self { request, subject, runs, options: " (with release 0.6 or later)".to_owned() }
     }
 
     /// A vote for a motion. This prints what the evidence proves, and the warnings.
@@ -48,8 +66,9 @@ impl Decision {
             vote.taken_over.map(|_| " --reader DIR"),
         ];
         Self {
-            operation: vote.operation,
+            request: Request::Released(vote.operation),
             subject,
+            runs: DEPLOYMENT,
             options: options.into_iter().flatten().collect(),
         }
     }
@@ -83,7 +102,12 @@ pub(super) async fn decide_if_needed(
             }
         };
         common.writes();
-        let governed = ask::send(&client, &decision.operation).await?;
+        let governed = match &decision.request {
+            Request::Released(operation) => ask::send(&client, operation).await?,
+            Request::ProposeExtended(motion) => {
+                client.propose_extended(motion).await.map_err(ask::explain)?
+            }
+        };
         common.written(governed.height.0);
         Ok(Some((decision, governed)))
     };
@@ -91,8 +115,11 @@ pub(super) async fn decide_if_needed(
     let printed = !receipt.takes_stdout();
     receipt.write_text(governed.receipt()).await?;
     if let Reply::Deployed { answer: Answer { reply: Err(failure), .. }, .. } = &governed.reply {
-        let message =
-            format!("the deployment failed, which closed the proposal: {}", reason(failure));
+        let message = format!(
+            "the {} failed, which closed the proposal: {}",
+            decision.runs[0],
+            reason(failure)
+        );
         return Err(Failure::new(ExitCode::Refused, message));
     }
     if printed {
@@ -130,7 +157,7 @@ fn as_json(decision: &Decision, reply: &Reply, height: u64) -> Value {
 }
 
 fn print_words(
-    Decision { operation, subject, options }: &Decision,
+    Decision { request, subject, runs, options }: &Decision,
     reply: &Reply,
 ) -> Result<(), Failure> {
     if let Reply::Removed(keys) = reply {
@@ -149,10 +176,11 @@ fn print_words(
             )
         }
     } else {
-        "passed, and the version is in force".to_owned()
+        format!("passed, and the {} is in force", runs[1])
     };
     let words = format!("proposal {id}: {subject}\n{state}");
-    if matches!(operation, Operation::Propose { .. }) {
+    if matches!(request, Request::Released(Operation::Propose { .. }) | Request::ProposeExtended(_))
+    {
         // Standard output has only the id, so that a script can take it.
         note(&words);
         return print(format!("{id}\n").as_bytes());

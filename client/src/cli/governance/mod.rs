@@ -9,14 +9,16 @@
 //! | [`checks`] | the precautions that execution cannot take: evidence and warnings |
 //! | [`vote`]   | proposes and approves, with these precautions                             |
 //!
-//! `addresses`, `deploying`, `module_file`, `prefixes`, `readiness`, `rehearsal` and `repeated` have further precautions.
+//! `addresses`, `configuring`, `deploying`, `module_file`, `prefixes`, `readiness`, `rehearsal` and `repeated` have further precautions.
 //! `state_file` reads the keys of a recovery, and each of the others has a command or two.
 
 mod addresses;
 pub(super) mod anchor;
+pub(super) mod any_proposal;
 pub(super) mod ask;
 mod checks;
 pub(super) mod clients;
+pub(super) mod configuring;
 mod decision;
 mod deploying;
 #[cfg(test)]

@@ -4,15 +4,16 @@ use clap::Args;
 use conclave_client_lib::client::Client;
 use conclave_config::ExitCode;
 use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::execution::governance::{Operation, Overview};
+use conclave_consensus::execution::governance::{Operation, Overview, extended};
 use serde_json::json;
 use std::path::PathBuf;
 use std::time::Duration;
 use tokio::time::Instant;
 
-use super::decision::{Decision, decide};
+use super::any_proposal::AnyProposal;
+use super::decision::{Decision, Request, decide};
 use super::taken_over::RowReader;
-use super::{ask, module_file, recover, report, vote};
+use super::{ask, configuring, module_file, recover, report, vote};
 use crate::cli::common::receipt_file::ReceiptTo;
 use crate::cli::common::{Common, closing};
 use crate::cli::output::{Failure, Format, print, print_json};
@@ -40,7 +41,7 @@ pub(in crate::cli) struct Proposals {
 pub(in crate::cli) struct Approve {
     /// The proposal's id, or its first digits
     id: String,
-    /// Votes even while another voter is unfit, or for an address, prefix, limit or deployment that looks wrong
+    /// Votes even while another voter is unfit, or for an address, prefix, limit, deployment or setup that looks wrong
     #[arg(long)]
     force: bool,
     /// For a recovery, your own copy of the keys, which has to be the proposed one
@@ -68,12 +69,18 @@ impl Proposals {
     pub(in crate::cli) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
         let own = common.home()?.key.public();
         let client = common.connect()?;
-        let overview = closing(&client, self.read(&client)).await?;
+        let read = async {
+            let overview = self.read(&client).await?;
+            Ok::<_, Failure>((ask::extended_proposals(&client, &overview).await?, overview))
+        };
+        let (extended, overview) = closing(&client, read).await?;
         let format = common.format(Format::Simple);
         if !self.ids {
-            return self.print(client.genesis(), &overview, format).map(|()| ExitCode::Ok);
+            return self
+                .print(client.genesis(), (&overview, &extended), format)
+                .map(|()| ExitCode::Ok);
         }
-        let open = overview.governance.proposals.iter();
+        let open = AnyProposal::all(&overview, &extended).map(AnyProposal::in_words);
         let ids: Vec<_> = open.filter(|it| !it.approvals.contains(&own)).map(|it| it.id).collect();
         match format {
             Format::Json => print_json(&json!(ids))?,
@@ -101,11 +108,18 @@ impl Proposals {
         }
     }
 
-    fn print(&self, genesis: &Genesis, overview: &Overview, format: Format) -> Result<(), Failure> {
-        let state = &overview.governance;
-        let open: Vec<_> =
-            state.proposals.iter().map(|it| report::open(genesis, overview, it)).collect();
-        let closed: Vec<_> = state.closed.iter().filter(|_| self.all).map(report::closed).collect();
+    fn print(
+        &self,
+        genesis: &Genesis,
+        (overview, extended): (&Overview, &extended::Proposals),
+        format: Format,
+    ) -> Result<(), Failure> {
+        let open =
+            AnyProposal::all(overview, extended).map(|it| report::open(genesis, overview, it));
+        let closed = overview.governance.closed.iter().map(report::closed);
+        let closed = closed.chain(extended.closed.iter().map(report::closed)).filter(|_| self.all);
+        let (open, mut closed) = (Vec::from_iter(open), Vec::from_iter(closed));
+        closed.sort_by(|a, b| a.at.cmp(&b.at));
         let (waiting, notices) = (report::waiting(overview), report::owner_notices(overview));
         if format == Format::Json {
             let sizes = report::sizes(genesis, overview);
@@ -135,7 +149,20 @@ impl Proposals {
 impl Approve {
     pub(in crate::cli) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
         decide(common, &self.receipt, async |client, overview| {
-            let proposal = ask::open_proposal(overview, &self.id)?;
+            let extended = ask::extended_proposals(client, overview).await?;
+            let proposal = match ask::open_proposal((overview, &extended), &self.id)? {
+                AnyProposal::Released(proposal) => proposal,
+                AnyProposal::Extended(_) if self.module.is_some() || self.state.is_some() => {
+                    return Err(Failure::invalid(
+                        "this proposal has no file; leave out --module and --state",
+                    ));
+                }
+                AnyProposal::Extended(proposal) => {
+                    configuring::check(client, &proposal.motion, self.force).await?;
+                    let approval = Request::Released(Operation::Approve(proposal.id));
+                    return Ok(Decision::of_configuration(approval, &proposal.motion));
+                }
+            };
             recover::compare(client, overview, &proposal.motion, self.state.as_deref()).await?;
             module_file::compare(&proposal.motion, self.module.clone()).await?;
             let vote = vote::approval(client, overview, proposal, self.force).await?;
@@ -148,8 +175,10 @@ impl Approve {
 
 impl Withdraw {
     pub(in crate::cli) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
-        decide(common, &self.receipt, async |_, overview| {
-            Ok(Decision::of(Operation::Withdraw(ask::open_proposal(overview, &self.id)?.id)))
+        decide(common, &self.receipt, async |client, overview| {
+            let extended = ask::extended_proposals(client, overview).await?;
+            let proposal = ask::open_proposal((overview, &extended), &self.id)?;
+            Ok(Decision::of(Operation::Withdraw(proposal.id())))
         })
         .await
     }

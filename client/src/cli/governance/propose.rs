@@ -5,13 +5,14 @@ use conclave_config::ExitCode;
 use conclave_config::genesis::join_file;
 use conclave_config::genesis::settings::parse_limit;
 use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::execution::governance::{Deploy, Motion, Seating};
+use conclave_consensus::common::version::ClusterVersion;
+use conclave_consensus::execution::governance::{Deploy, Motion, Seating, extended};
 use std::path::PathBuf;
 
-use super::decision::{Decision, Step, decide, decide_if_needed};
+use super::decision::{Decision, Request, Step, decide, decide_if_needed};
 use super::deploying;
 use super::taken_over::RowReader;
-use super::{ask, recover, repeated, vote};
+use super::{ask, configuring, recover, repeated, vote};
 use crate::cli::common::json_input::read_json;
 use crate::cli::common::receipt_file::ReceiptTo;
 use crate::cli::common::{Common, closing, read_file};
@@ -24,7 +25,15 @@ use crate::cli::output::Failure;
 replicas; a deployment needs those of all. Standard output gets its id.")]
 pub(in crate::cli) struct Propose {
     #[command(subcommand)]
-    subject: Subject,
+    subject: AnySubject,
+}
+
+#[derive(Debug, Subcommand)]
+enum AnySubject {
+    #[command(flatten)]
+    Released(Subject),
+    /// Gives an application's module another setup, without a new version
+    Configure(Configure),
 }
 
 #[derive(Debug, Subcommand)]
@@ -183,6 +192,20 @@ struct DeployVersion {
 }
 
 #[derive(Debug, Args)]
+struct Configure {
+    /// The application's name
+    name: String,
+    /// The input of its `configure`; - reads it from standard input
+    #[arg(allow_negative_numbers = true, value_name = "JSON")]
+    setup: String,
+    /// Proposes even a setup that the module would refuse now
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    receipt: ReceiptTo,
+}
+
+#[derive(Debug, Args)]
 struct Reserve {
     /// The application's name
     name: String,
@@ -218,9 +241,13 @@ struct Compaction {
 
 impl Propose {
     pub(in crate::cli) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
-        let mut motion = self.subject.motion(common).await?;
+        let subject = match self.subject {
+            AnySubject::Released(subject) => subject,
+            AnySubject::Configure(configure) => return configure.run(common).await,
+        };
+        let mut motion = subject.motion(common).await?;
         let (mut rows, mut keeps_prefix) = (RowReader::default(), false);
-        let (receipt, evidence, force) = match self.subject {
+        let (receipt, evidence, force) = match subject {
             Subject::AddReplica(AddReplica { receipt, evidence, risks, .. })
             | Subject::RemoveReplica(RemoveReplica { receipt, evidence, risks, .. }) => {
                 (receipt, evidence, risks.force)
@@ -290,6 +317,20 @@ async fn propose_or_approve(
         Ok(Step::Send(Box::new(Decision::of_vote(vote, subject))))
     })
     .await
+}
+
+impl Configure {
+    async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
+        let setup = read_json("setup", self.setup).await?;
+        let motion = extended::Motion::Configure { application: self.name, setup };
+        decide(common, &self.receipt, async |client, overview| {
+            ask::require(overview, ClusterVersion::FOURTH, "this")?;
+            let listed = (&motion).into();
+            configuring::check(client, &listed, self.force).await?;
+            Ok(Decision::of_configuration(Request::ProposeExtended(motion), &listed))
+        })
+        .await
+    }
 }
 
 impl AddReplica {

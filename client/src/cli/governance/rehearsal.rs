@@ -7,6 +7,7 @@ use conclave_application::{Input, Refused, fuel};
 use conclave_client_lib::applications::reason_with;
 use conclave_client_lib::client::Client;
 use conclave_config::ExitCode;
+use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::applications::{Advice, Failure as Reason, Inquiry};
 use conclave_consensus::execution::governance::{Deploy, Operation, Overview, Reply};
 use conclave_module::Module;
@@ -73,12 +74,19 @@ async fn run(
     if previous >= Some(deploy.version) {
         return Ok((Advice::Rehearsed(Ok(())), None));
     }
+    if module.has_events()
+        && let refusal @ Advice::Rehearsed(Err(_)) =
+            client.advice(&Inquiry::CheckEvents(deploy.clone())).await
+    {
+        return Ok((refusal, None));
+    }
+    let has_more_fuel = overview.configuration.has(ClusterVersion::FOURTH);
     let environment = Environment {
         height: listed.height.next().0,
         time_ms: UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64,
         key_bytes_max: (limits.key_bytes_max as usize).saturating_sub(deploy.prefix.len()),
         value_bytes_max: limits.value_bytes_max as usize,
-        fuel: fuel::CALL_MAX,
+        fuel: if has_more_fuel { fuel::MODULE_MAX } else { fuel::CALL_MAX },
     };
     let rows = RemoteRows {
         client: client.clone(),

@@ -12,6 +12,7 @@ use conclave_crypto::Digest;
 use serde::Serialize;
 use std::fmt;
 
+use super::any_proposal::AnyProposal;
 use super::checks;
 
 /// The digits of an id that commands print. Nobody can make another proposal that shares so many.
@@ -70,7 +71,7 @@ pub(in crate::cli) struct ClosedProposal {
 pub(in crate::cli) fn open(
     genesis: &Genesis,
     overview: &Overview,
-    proposal: &Proposal,
+    proposal: AnyProposal<'_>,
 ) -> OpenProposal {
     let (state, voters) = (&overview.governance, &overview.configuration.members);
     let those = |is_one: &dyn Fn(ReplicaId) -> bool| {
@@ -81,25 +82,27 @@ pub(in crate::cli) fn open(
         };
         voters.iter().filter(|member| is_one(member.id)).map(voter).collect()
     };
-    let next = checks::next_voters(overview, &proposal.motion);
+    let released = if let AnyProposal::Released(it) = proposal { Some(it) } else { None };
+    let next = released.and_then(|it| checks::next_voters(overview, &it.motion));
     let next = genesis.faults().of(next.map_or(voters.len(), |next| next.len()));
+    let (proposal, quorum) = (proposal.in_words(), sizes(genesis, overview).quorum());
     OpenProposal {
         id: proposal.id,
-        motion: proposal.motion.to_string(),
         proposed_by: those(&|id| state.owner_of(id) == Some(proposal.proposer)),
-        has_evidence: proposal.has_evidence && proposal.motion.module().is_none(),
+        has_evidence: released.is_some_and(|it| it.has_evidence && it.motion.module().is_none()),
         next_n: next.n(),
         next_f: next.f(),
-        quorum: state.votes_needed(proposal, voters, sizes(genesis, overview).quorum()),
-        voted: those(&|id| state.has_voted(proposal, id)),
-        not_voted: those(&|id| !state.has_voted(proposal, id)),
+        quorum: released.map_or(quorum, |it| state.votes_needed(it, voters, quorum)),
+        voted: those(&|id| state.has_voted(&proposal, id)),
+        not_voted: those(&|id| !state.has_voted(&proposal, id)),
         expires: date(proposal.expires),
-        warnings: checks::warnings(genesis, overview, &proposal.motion),
+        warnings: released.map_or(Vec::new(), |it| checks::warnings(genesis, overview, &it.motion)),
+        motion: proposal.motion,
     }
 }
 
 /// Describes a closed proposal.
-pub(in crate::cli) fn closed(closed: &Closed) -> ClosedProposal {
+pub(in crate::cli) fn closed(closed: &Closed<impl ToString>) -> ClosedProposal {
     let outcome = match closed.closing {
         Closing::Passed => "passed",
         Closing::Withdrawn => "withdrawn",
@@ -241,7 +244,10 @@ proposal abab01ababababab: remove replica 6
   not voted    org1 (replica 1), org3 (replica 3), org4 (replica 4), org5 (replica 5, which has no owner), org6 (replica 6)
   expires      2024-02-29T12:00:00.125Z
 ";
-        assert_eq!(open(&genesis("pbft", 7), &overview, &proposal).to_string(), expected);
+        assert_eq!(
+            open(&genesis("pbft", 7), &overview, AnyProposal::Released(&proposal)).to_string(),
+            expected
+        );
     }
 
     #[test]

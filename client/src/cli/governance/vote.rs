@@ -9,6 +9,7 @@ use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::governance::{
     EVIDENCE_BYTES_MAX, Motion, Operation, Overview, Proposal, Reply,
 };
+use conclave_module::Module;
 
 use super::{
     addresses, ask, checks, deploying, module_file, newcomer, prefixes, readiness, rehearsal,
@@ -119,6 +120,9 @@ async fn check(
     let load =
         |_| module_file::load(&deploy.application, deploy.version, evidence.unwrap_or_default());
     let module = motion.module().map(load).transpose()?;
+    if module.as_ref().is_some_and(Module::needs_version_4) {
+        ask::require(overview, ClusterVersion::FOURTH, "a module with events, SHA-256 or Ed25519")?;
+    }
     if module.is_none() {
         warnings.extend(deploying::require_code(client, overview, (deploy, digest)).await?);
     }

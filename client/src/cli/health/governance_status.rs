@@ -8,6 +8,7 @@ use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::common::quorum::Quorums;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::common::version::ClusterVersion;
+use conclave_consensus::execution::governance::extended::Proposals;
 use conclave_consensus::execution::governance::{Admitted, Overview, Proposal, Seating};
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -16,6 +17,8 @@ use tokio::task::JoinSet;
 use super::STATUS_TIMEOUT;
 use super::findings::{Finding, Severity, entries, names};
 use crate::cli::common::Common;
+use crate::cli::governance::any_proposal::AnyProposal;
+use crate::cli::governance::ask;
 use crate::cli::output::{Failure, printable};
 
 /// The hexadecimal digits that are shown of a proposal's id.
@@ -31,6 +34,7 @@ pub(crate) struct Survey {
     version: Option<ClusterVersion>,
     /// `None` before the switch, and if too few replicas reply.
     overview: Option<Overview>,
+    extended_proposals: Proposals,
     /// A row for each learner and observer.
     pub(crate) learners: Vec<DetailedStatus>,
 }
@@ -66,6 +70,11 @@ impl Survey {
             // A stale read needs no leader, so it works when `status` is needed most.
             let reader = client.clone().with_timeout(patience).with_consistency(Consistency::Stale);
             survey.overview = reader.overview().await.ok();
+            if let Some(overview) = &survey.overview {
+                let listed =
+                    ask::extended_proposals_as(Consistency::Stale, &reader, overview).await;
+                survey.extended_proposals = listed.unwrap_or_default();
+            }
         }
         Ok(survey)
     }
@@ -78,7 +87,14 @@ impl Survey {
             replied.map(|row| reported(row).unwrap_or(ClusterVersion::FIRST)).collect();
         versions.sort_unstable();
         let version = versions.into_iter().nth_back(sizes.f_plus_one() - 1);
-        Self { rows, sizes, version, overview: None, learners: Vec::new() }
+        Self {
+            rows,
+            sizes,
+            version,
+            overview: None,
+            extended_proposals: Proposals::default(),
+            learners: Vec::new(),
+        }
     }
 
     /// The lines that `status` prints below its table.
@@ -117,11 +133,11 @@ impl Survey {
             })
         });
         let governance = self.overview.iter().map(|overview| &overview.governance);
-        let proposals = governance.clone().flat_map(|it| &it.proposals).map(|proposal| {
+        let proposals = self.proposals().map(|proposal| {
             json!({
                 "id": proposal.id,
-                "motion": proposal.motion.to_string(),
-                "not_voted": ids(self.not_voted(proposal)),
+                "motion": proposal.motion,
+                "not_voted": ids(self.not_voted(&proposal)),
                 "expires_ms": proposal.expires,
             })
         });
@@ -164,7 +180,7 @@ impl Survey {
                 ),
             }));
         }
-        for proposal in &governance.proposals {
+        for proposal in &Vec::from_iter(self.proposals()) {
             let id = &proposal.id.to_string()[..ID_DIGITS];
             let problem = format!(
                 "Proposal {id} to {} has {} of {} required votes, and expires on {}; not voted: {}.",
@@ -251,7 +267,14 @@ impl Survey {
         Some(row.replica.status.as_ref().ok()?.height.0)
     }
 
-    fn not_voted(&self, proposal: &Proposal) -> Vec<&DetailedStatus> {
+    /// The open proposals of both lists.
+    fn proposals(&self) -> impl Iterator<Item = Proposal<String>> {
+        let all =
+            self.overview.iter().flat_map(|it| AnyProposal::all(it, &self.extended_proposals));
+        all.map(AnyProposal::in_words)
+    }
+
+    fn not_voted(&self, proposal: &Proposal<String>) -> Vec<&DetailedStatus> {
         let has_voted =
             |id| self.overview.as_ref().is_some_and(|it| it.governance.has_voted(proposal, id));
         self.rows.iter().filter(|row| !has_voted(row.replica.member.id)).collect()

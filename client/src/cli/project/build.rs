@@ -2,43 +2,36 @@
 
 use conclave_config::ExitCode;
 use serde_json::{Value, json};
-use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::{fs, io};
 
+use super::cache::Cache;
 use super::new::altered_library_file;
+use super::toolchain::{TARGET, Toolchain, output};
 use crate::cli::governance::module_file;
 use crate::cli::output::{Failure, Format, note, print, print_json};
-
-const TARGET: &str = "wasm32-unknown-unknown";
 
 /// Each call pays for the pages of the stack, of which Rust would take sixteen.
 const STACK_BYTES: usize = 64 << 10;
 
+/// A module that was just compiled.
+struct Built {
+    file: String,
+    bytes: Vec<u8>,
+    compiler: String,
+}
+
 pub(super) fn build(project: &Path, format: Format) -> Result<(), Failure> {
-    if !project.join("Cargo.toml").is_file() {
-        let project = project.display();
-        return Err(Failure::invalid(format!(
-            "{project} has no Cargo.toml; `conclave application new` makes a project"
-        )));
-    }
     if let Some(file) = altered_library_file(project) {
         note(&format!(
             "{} is not that of this release of Conclave; review it as part of the rules",
             file.display()
         ));
     }
-    // Cargo would trust the files in a `target` that came with the project.
-    let directory = tempfile::tempdir()
-        .map_err(|error| Failure::file("write", &std::env::temp_dir(), &error))?;
-    let built = compile(project, directory.path())?;
-    let bytes = fs::read(&built).map_err(|error| Failure::file("read", &built, &error))?;
+    let Built { file, bytes, compiler } = compile(project, false)?;
     module_file::load("", 0, &bytes)?;
-    let name = built.file_name().unwrap_or_default().to_string_lossy();
-    let (file, digest) =
-        (name.strip_prefix("module-").unwrap_or(&name), conclave_module::digest(&bytes));
-    fs::write(file, &bytes).map_err(|error| Failure::file("write", Path::new(file), &error))?;
-    let compiler = output(tool("rustc", project).arg("--version"))?;
+    let digest = conclave_module::digest(&bytes);
+    fs::write(&file, &bytes).map_err(|error| Failure::file("write", Path::new(&file), &error))?;
     if format == Format::Json {
         return print_json(
             &json!({"file": file, "sha256": digest, "bytes": bytes.len(), "compiler": compiler}),
@@ -48,27 +41,52 @@ pub(super) fn build(project: &Path, format: Format) -> Result<(), Failure> {
     print(format!("{digest}  {file}\n").as_bytes())
 }
 
-/// Returns the path of the module in `directory`.
-fn compile(project: &Path, directory: &Path) -> Result<PathBuf, Failure> {
+/// Runs a module for the tests of a project, until they end.
+pub(super) fn serve_sandbox(name: &str, version: u32, path: &Path) -> Result<(), Failure> {
+    let bytes = if path.is_dir() { compile(path, true)?.bytes } else { read(path)? };
+    let module = module_file::load(name, version, &bytes)?;
+    conclave_application::process::serve(&module, io::stdin().lock(), io::stdout().lock()).map_err(
+        |error| Failure::new(ExitCode::Error, format!("cannot serve the sandbox: {error}")),
+    )
+}
+
+fn compile(project: &Path, is_quiet: bool) -> Result<Built, Failure> {
+    if !project.join("Cargo.toml").is_file() {
+        let project = project.display();
+        return Err(Failure::invalid(format!(
+            "{project} has no Cargo.toml; `conclave application new` makes a project"
+        )));
+    }
+    let rust = Toolchain::of(project)?;
     let libraries =
-        output(tool("rustc", project).args(["--print", "target-libdir", "--target", TARGET]))?;
+        output(rust.tool("rustc").args(["--print", "target-libdir", "--target", TARGET]))?;
     if !Path::new(&libraries).is_dir() {
         let message = format!("Rust lacks its WebAssembly target; run: rustup target add {TARGET}");
         return Err(Failure::new(ExitCode::Error, message));
     }
+    let metadata = rust.metadata(&["--filter-platform", TARGET])?;
+    let packages = metadata["packages"].as_array().map_or(&[][..], Vec::as_slice);
     let mut flags = vec![format!("-Clink-arg=-zstack-size={STACK_BYTES}")];
-    flags.extend(neutral_paths(project)?);
-    let mut cargo = tool("cargo", project);
-    cargo.args([
-        "build",
-        "--release",
-        "--target",
-        TARGET,
-        "--message-format=json-render-diagnostics",
-    ]);
-    cargo.env("CARGO_TARGET_DIR", directory).env("CARGO_BUILD_BUILD_DIR", directory);
+    flags.extend(neutral_paths(&rust, packages)?);
+    let cache = Cache::open()?;
+    let cargo = |command| {
+        let mut cargo = rust.tool("cargo");
+        cargo.args([command, "--release", "--target", TARGET]);
+        cargo.env("CARGO_TARGET_DIR", cache.path()).env("CARGO_BUILD_BUILD_DIR", cache.path());
+        cargo.env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f")).env("CARGO_INCREMENTAL", "0");
+        cargo
+    };
+    // Cargo judges the project's own files by their times, which an archive can set. Only fetched packages never change.
+    let root = metadata["workspace_root"].as_str().unwrap_or_default();
+    let is_own = |it: &&Value| {
+        it["source"].is_null() || directory_of(it).is_some_and(|it| it.starts_with(root))
+    };
+    let own = packages.iter().filter(is_own).filter_map(|it| it["name"].as_str());
+    output(cargo("clean").arg("--quiet").args(own.flat_map(|name| ["--package", name])))?;
     let messages = output(
-        cargo.env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f")).env("CARGO_INCREMENTAL", "0"),
+        cargo("build")
+            .arg("--message-format=json-render-diagnostics")
+            .args(is_quiet.then_some("--quiet")),
     )?;
     let program = |line| {
         Some(PathBuf::from(serde_json::from_str::<Value>(line).ok()?["executable"].as_str()?))
@@ -77,47 +95,35 @@ fn compile(project: &Path, directory: &Path) -> Result<PathBuf, Failure> {
         Vec::from_iter(messages.lines().filter_map(program)).try_into().map_err(|_| {
             Failure::invalid("the project needs exactly one program, whose main.rs uses `module!`")
         })?;
-    Ok(module)
+    let name = module.file_name().unwrap_or_default().to_string_lossy();
+    let file = name.strip_prefix("module-").unwrap_or(&name).to_owned();
+    Ok(Built {
+        file,
+        bytes: read(&module)?,
+        compiler: output(rust.tool("rustc").arg("--version"))?,
+    })
 }
 
 /// Flags that keep this machine's directories out of the messages of panics.
-fn neutral_paths(project: &Path) -> Result<Vec<String>, Failure> {
-    let metadata = output(tool("cargo", project).args([
-        "metadata",
-        "--format-version=1",
-        "--filter-platform",
-        TARGET,
-    ]))?;
-    let metadata: Value = serde_json::from_str(&metadata).unwrap_or_default();
+fn neutral_paths(rust: &Toolchain<'_>, packages: &[Value]) -> Result<Vec<String>, Failure> {
     let remap = |package: &Value| {
-        let directory = Path::new(package["manifest_path"].as_str()?).parent()?.display();
+        let directory = directory_of(package)?.display();
         Some(format!("--remap-path-prefix={directory}={}", package["name"].as_str()?))
     };
-    let fetched =
-        metadata["packages"].as_array().into_iter().flatten().filter(|it| !it["source"].is_null());
+    let fetched = packages.iter().filter(|it| !it["source"].is_null());
     // Where the sources of the standard library are installed, rustc names them by their real paths.
-    let root = output(tool("rustc", project).args(["--print", "sysroot"]))?;
-    let version = output(tool("rustc", project).arg("-vV"))?;
+    let root = output(rust.tool("rustc").args(["--print", "sysroot"]))?;
+    let version = output(rust.tool("rustc").arg("-vV"))?;
     let commit = version.lines().find_map(|line| line.strip_prefix("commit-hash: "));
     let standard = commit
         .map(|commit| format!("--remap-path-prefix={root}/lib/rustlib/src/rust=/rustc/{commit}"));
     Ok(fetched.filter_map(remap).chain(standard).collect())
 }
 
-fn tool(name: &str, project: &Path) -> Command {
-    let mut command = Command::new(name);
-    command.current_dir(project).stderr(Stdio::inherit());
-    command
+fn directory_of(package: &Value) -> Option<&Path> {
+    Path::new(package["manifest_path"].as_str()?).parent()
 }
 
-fn output(command: &mut Command) -> Result<String, Failure> {
-    let name = command.get_program().display().to_string();
-    let message = match command.output() {
-        Ok(output) if output.status.success() => {
-            return Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned());
-        }
-        Ok(_) => format!("{name} failed, so no module was written"),
-        Err(error) => format!("cannot run {name}: {error}; install Rust from https://rustup.rs"),
-    };
-    Err(Failure::new(ExitCode::Error, message))
+fn read(path: &Path) -> Result<Vec<u8>, Failure> {
+    fs::read(path).map_err(|error| Failure::file("read", path, &error))
 }

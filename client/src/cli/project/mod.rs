@@ -1,7 +1,9 @@
 //! `conclave application new` and `build`, which need no cluster.
 
 mod build;
+mod cache;
 mod new;
+mod toolchain;
 
 use clap::{Args, Subcommand};
 use conclave_config::ExitCode;
@@ -30,6 +32,17 @@ enum Action {
         #[arg(default_value = ".", value_name = "DIR")]
         directory: PathBuf,
     },
+    /// Runs a module for `Sandbox::built`, which speaks to it on standard input and output
+    #[command(hide = true)]
+    Sandbox {
+        /// The application's name
+        name: String,
+        /// Its version
+        #[arg(value_name = "VERSION")]
+        number: u32,
+        /// The project to build, or the module's file
+        path: PathBuf,
+    },
 }
 
 impl Project {
@@ -37,6 +50,7 @@ impl Project {
         match self.action {
             Action::New { name } => new::create(&name)?,
             Action::Build { directory } => build::build(&directory, common.format(Format::Simple))?,
+            Action::Sandbox { name, number, path } => build::serve_sandbox(&name, number, &path)?,
         }
         Ok(ExitCode::Ok)
     }

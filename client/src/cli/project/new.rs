@@ -6,6 +6,7 @@ use conclave_client_lib::text::shown;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use super::toolchain::Toolchain;
 use crate::cli::output::{Failure, note};
 
 /// Pairs each path with the content of that file of `conclave_application`.
@@ -17,6 +18,8 @@ const LIBRARY: &[(&str, &str)] = library! {
     "Cargo.toml" "guest/Cargo.toml" "guest/src/lib.rs" "src/forms.rs" "src/fuel.rs" "src/guest.rs" "src/host.rs"
     "src/interface.rs" "src/invocation.rs" "src/lib.rs" "src/sample.rs" "src/sandbox/mod.rs" "src/state/imported.rs"
     "src/state/metered.rs" "src/state/mod.rs" "src/native.rs" "src/rows.rs" "src/tests.rs" "guest/src/allocator.rs"
+    "src/crypto.rs" "src/envelope.rs" "src/sandbox/memory.rs" "src/sandbox/process.rs" "src/table/mod.rs"
+    "src/table/page.rs" "src/table/reindexing.rs" "src/table/tests.rs"
 };
 
 const TEMPLATE: &[(&str, &str)] = &[
@@ -41,11 +44,13 @@ pub(super) fn create(name: &str) -> Result<(), Failure> {
             "{name} exists already; choose another name or directory"
         )));
     }
+    // Without Rust there is nothing to pin, and `build` says that it is missing.
+    let rust = Toolchain::default_in(Path::new(".")).release();
+    let pin =
+        rust.map_or_else(|_| "# rust = \"1.95.0\"".to_owned(), |it| format!("rust = \"{it}\""));
     for (path, text) in TEMPLATE {
-        write(
-            &root.join(path),
-            &text.replace("@NAME@", name).replace("@RELEASE@", env!("CARGO_PKG_VERSION")),
-        )?;
+        let text = text.replace("@NAME@", name).replace("@RELEASE@", env!("CARGO_PKG_VERSION"));
+        write(&root.join(path), &text.replace("# @PIN@", &pin))?;
     }
     LIBRARY.iter().try_for_each(|(path, text)| write(&root.join("conclave").join(path), text))?;
     note(&format!(

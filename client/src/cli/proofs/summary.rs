@@ -45,10 +45,11 @@ impl Summary {
         };
         if let Some(operation) = governance::Operation::decode(operations) {
             return Self::only(&operation.to_string(), decision(outcome))
-                .with(writes(operation, outcome));
+                .with(writes(Some(operation), outcome));
         }
         if let Some(operation) = extended::Operation::decode(operations) {
-            return Self::only(&operation.to_string(), decision(outcome));
+            return Self::only(&operation.to_string(), decision(outcome))
+                .with(writes(None, outcome));
         }
         if let Some(asked) = application_words::asked(operations) {
             return match call_text::application_result(outcome) {
@@ -195,12 +196,12 @@ fn compare_text(Compare { key, relation, target }: &Compare) -> String {
     format!("{property}({}) {} {right}", quoted(key), relation.symbol())
 }
 
-/// The rows that a deployment or a part of a recovery wrote.
-fn writes(operation: governance::Operation, outcome: &Outcome) -> Vec<Write> {
+/// The rows that a deployment, a configuration or a part of a recovery wrote.
+fn writes(operation: Option<governance::Operation>, outcome: &Outcome) -> Vec<Write> {
     let Outcome::Executed(result) = outcome else { return Vec::new() };
     match (operation, Reply::decode(result)) {
         (_, Some(Reply::Deployed { answer, .. })) => answer.writes,
-        (governance::Operation::Recover(part), Some(Reply::Recovered { left_out, .. })) => {
+        (Some(governance::Operation::Recover(part)), Some(Reply::Recovered { left_out, .. })) => {
             let created = |(key, value): (_, Vec<u8>)| Write { key, put: Some((1, value.into())) };
             part.written(&left_out).map(created).collect()
         }

@@ -1,9 +1,11 @@
-//! The routes of the screen "Applications": what is deployed and by whose votes, and calls and queries.
+//! The routes of the screen "Applications": what is deployed and by whose votes, its events, and calls and queries.
 
 use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
 use conclave_client_lib::applications::{ApplicationError, Replied};
+use conclave_client_lib::client::Client;
+use conclave_client_lib::events::Event;
 use conclave_client_lib::text::printable;
 use conclave_config::program::terminal::for_terminal;
 use conclave_consensus::common::version::ClusterVersion;
@@ -16,6 +18,8 @@ use std::collections::BTreeMap;
 use super::site::{Reply, Site};
 use crate::cli::common::json_input::check_json;
 use crate::cli::deployments::deployment_json;
+
+const EVENTS_SHOWN: u32 = 20;
 
 pub(super) fn routes() -> Router<Site> {
     Router::new()
@@ -49,7 +53,13 @@ async fn applications(State(site): State<Site>, Json(Named { name }): Json<Named
     let runs = if listed.contains_key(name) { client.deploy_runs(name).await? } else { Vec::new() };
     let proposed = overview.governance.proposals.iter().filter_map(|it| it.motion.deployment());
     let proposed = proposed.filter(|(it, _)| it.application == *name).map(|(it, _)| it.version);
+    let events = if overview.configuration.has(ClusterVersion::FOURTH) {
+        events(client, name).await?
+    } else {
+        None
+    };
     Ok(Json(json!({
+        "events": events,
         "applications": Vec::from_iter(listed.values()),
         "chosen": listed.get(name),
         "is_recorded": is_recorded,
@@ -57,6 +67,26 @@ async fn applications(State(site): State<Site>, Json(Named { name }): Json<Named
         "proposed": Value::from_iter(proposed),
         "failed_without_run": failed_without_run(&overview, name, &runs),
     })))
+}
+
+/// The newest events of an application, the newest first; `None` if it has no module with events.
+async fn events(client: &Client, name: &str) -> Result<Option<Value>, String> {
+    if !client.event_prefixes().await.map_err(|error| error.to_string())?.0.contains_key(name) {
+        return Ok(None);
+    }
+    let reader = client.clone().with_consistency(client.consistency_of_inquiries());
+    let recent =
+        reader.recent_events(name, EVENTS_SHOWN).await.map_err(|error| error.to_string())?;
+    let event_json = |Event { id, record, .. }: &Event| {
+        json!({
+            "id": id.to_string(),
+            "kind": record.kind,
+            "data": for_terminal(record.data.as_bytes()),
+            "organization": record.caller.as_ref().map(|(organization, _)| organization),
+            "height": record.position.height.0,
+        })
+    };
+    Ok(Some(recent.iter().rev().map(event_json).collect()))
 }
 
 /// Replies with samples of an application's calls and queries.

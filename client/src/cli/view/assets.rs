@@ -12,6 +12,7 @@ macro_rules! embed {
 /// Every style sheet and module in `page/`, by its name.
 const FILES: &[(&str, &str)] = embed![
     "api.js",
+    "applications-events.js",
     "applications-form.js",
     "applications-versions.js",
     "applications.css",

@@ -14,7 +14,8 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::site::{Reply, Site};
-use crate::cli::governance::{ask, report, vote};
+use crate::cli::governance::any_proposal::AnyProposal;
+use crate::cli::governance::{ask, configuring, report, vote};
 use crate::cli::output::Failure;
 
 /// The most closed proposals that the page lists.
@@ -58,8 +59,14 @@ async fn members(State(site): State<Site>) -> Reply {
         let prefixes = organization.prefixes.iter().map(|it| String::from_utf8_lossy(it));
         json!({ "name": name, "prefixes": prefixes.collect::<Vec<_>>(), "quota": organization.quota })
     });
-    let open = state.proposals.iter().map(|it| proposal(client, &overview, it));
-    let closed = state.closed.iter().rev().take(CLOSED_MAX).map(closed);
+    let extended =
+        ask::extended_proposals_as(client.consistency_of_inquiries(), client, &overview).await?;
+    let open = AnyProposal::all(&overview, &extended).map(|it| proposal(client, &overview, it));
+    let configurations = extended.closed.iter().map(|it| (it.at, json!(report::closed(it))));
+    let mut closed =
+        Vec::from_iter(state.closed.iter().map(|it| (it.at, closed(it))).chain(configurations));
+    closed.sort_by_key(|(at, _)| *at);
+    let closed = closed.into_iter().rev().take(CLOSED_MAX).map(|(_, it)| it);
     Ok(Json(json!({
         "quorum": report::sizes(client.genesis(), &overview).quorum(),
         "owner": key,
@@ -78,7 +85,15 @@ async fn approve(State(site): State<Site>, Json(Approval { id, sha256 }): Json<A
     let Owner { client, .. } = &**site.owner.as_ref().ok_or("this console has no owner's key")?;
     let voted = async {
         let overview = ask::overview(client).await?;
-        let proposal = ask::open_proposal(&overview, &id.to_string())?;
+        let extended = ask::extended_proposals(client, &overview).await?;
+        let found = ask::open_proposal((&overview, &extended), &id.to_string())?;
+        let proposal = match found {
+            AnyProposal::Released(proposal) => proposal,
+            AnyProposal::Extended(proposal) => {
+                configuring::check(client, &proposal.motion, false).await?;
+                return ask::send(client, &Operation::Approve(id)).await;
+            }
+        };
         if proposal.motion.module().is_some_and(|it| !it.to_string().eq_ignore_ascii_case(&sha256))
         {
             return Err(Failure::invalid(
@@ -96,7 +111,7 @@ async fn approve(State(site): State<Site>, Json(Approval { id, sha256 }): Json<A
                 "the application takes over rows; vote with `conclave approve`, which shows them",
             ));
         }
-        let shown = report::open(client.genesis(), &overview, proposal).warnings;
+        let shown = report::open(client.genesis(), &overview, found).warnings;
         if let Some(warning) = vote.warnings.iter().find(|it| !shown.contains(it)) {
             return Err(Failure::invalid(format!(
                 "{warning}; to vote all the same, use `conclave approve`"
@@ -107,8 +122,9 @@ async fn approve(State(site): State<Site>, Json(Approval { id, sha256 }): Json<A
     Ok(Json(json!({ "height": voted.await.map_err(|failure| failure.message)?.height.0 })))
 }
 
-fn proposal(client: &Client, overview: &Overview, proposal: &Proposal) -> Value {
+fn proposal(client: &Client, overview: &Overview, proposal: AnyProposal<'_>) -> Value {
     let mut described = json!(report::open(client.genesis(), overview, proposal));
+    let AnyProposal::Released(proposal) = proposal else { return described };
     if let Some((join, Seating::Replacing(leaver))) = proposal.motion.admission() {
         described["replacement"] = json!({ "leaver": leaver, "joiner": join.value.organization });
     }

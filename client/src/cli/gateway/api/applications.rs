@@ -7,16 +7,19 @@ use conclave_application::host::is_valid_name;
 use conclave_client_lib::GovernError;
 use conclave_client_lib::applications::{ApplicationError, Replied, reason};
 use conclave_client_lib::browse::ReceiptVersion;
+use conclave_client_lib::for_cli::input_of;
 use conclave_client_lib::text::shown;
 use conclave_consensus::execution::applications::{Failure, Kind};
 use conclave_etcd::{OwnResponse, Route, WriteOutcome, position_text};
 use serde::Serialize;
 use serde_json::value::RawValue;
+use serde_json::{Map, Value};
 
-use super::Api;
 use super::parameters::Parameters;
 use super::problem::{Cause, Problem};
+use super::{Api, json_in};
 use crate::cli::deployments::deployment_json;
+use crate::cli::dry_run::{refusal_fields, to_json};
 
 /// A call or a query, without its input.
 struct Invocation {
@@ -24,6 +27,7 @@ struct Invocation {
     application: String,
     key: Option<String>,
     receipt: Wanted,
+    is_dry_run: bool,
 }
 
 /// The parameter `receipt`.
@@ -46,6 +50,8 @@ struct Body {
     error: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     message: Option<String>,
+    #[serde(flatten)]
+    refusal: Map<String, Value>,
     height: u64,
     position: Option<String>,
     repeated: bool,
@@ -88,6 +94,10 @@ impl Api {
             _ => (text == "false").then_some(Wanted::None),
         });
         let receipt = receipt?.unwrap_or_default();
+        let is_dry_run = query.flag("dry_run")?;
+        if receipt != Wanted::None && is_dry_run {
+            return Err(Cause::Malformed.because("a dry run has no receipt"));
+        }
         if receipt != Wanted::None {
             self.require_proofs("receipts")?;
         }
@@ -96,11 +106,12 @@ impl Api {
         if keys.next().is_some() {
             return Err(Cause::Malformed.because("the header Idempotency-Key is repeated"));
         }
-        let invocation = Invocation { kind, application: name.to_owned(), key, receipt };
+        let invocation =
+            Invocation { kind, application: name.to_owned(), key, receipt, is_dry_run };
         Ok(Route {
             method: if is_call { "call" } else { "query" },
             body_bytes_max: self.client.transaction_bytes_max(),
-            writes: is_call.then(|| name.to_owned()),
+            writes: (is_call && !is_dry_run).then(|| name.to_owned()),
             handler: Box::new(move |body| {
                 Box::pin(async move {
                     self.invoke(&invocation, body).await.unwrap_or_else(Problem::into)
@@ -110,14 +121,12 @@ impl Api {
     }
 
     async fn invoke(&self, invocation: &Invocation, body: Bytes) -> Result<OwnResponse, Problem> {
-        let Invocation { kind, application, key, receipt } = invocation;
-        let wants_receipt = *receipt != Wanted::None;
-        let json: &RawValue =
-            serde_json::from_slice(body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&body))
-                .map_err(|error| {
-                    Cause::Malformed.because(format!("the body is not JSON: {error}"))
-                })?;
-        let (client, json) = (&self.client, json.get());
+        let Invocation { kind, application, key, receipt, is_dry_run } = invocation;
+        let (client, json, wants_receipt) =
+            (&self.client, json_in(&body)?, *receipt != Wanted::None);
+        if *is_dry_run {
+            return self.dry_run(*kind, application, json).await;
+        }
         let result = match (kind, key) {
             (Kind::Call, Some(key)) => client.call_json_once(application, key, json).await,
             (Kind::Call, None) => client.call_json(application, json).await,
@@ -137,7 +146,7 @@ impl Api {
             }
             Err(ApplicationError::Refused(refused)) => {
                 let mut problem = problem(&refused.reply, application);
-                if refused.reply == Failure::Malformed {
+                if refused.reply.is_of_application() {
                     problem.message =
                         client.refusal_in_words(&refused.reply, *kind, application, json).await;
                 }
@@ -156,6 +165,7 @@ impl Api {
                     Body {
                         error: Some(word),
                         message: Some(problem.message),
+                        refusal: refusal_fields(&refused.reply),
                         ..Body::of(&refused)
                     },
                     refused.position(),
@@ -188,6 +198,25 @@ impl Api {
             outcome,
             ..OwnResponse::new(status, serde_json::to_string(&body).expect("plain fields"))
         })
+    }
+
+    /// Responds with the status that the call would get.
+    async fn dry_run(
+        &self,
+        kind: Kind,
+        application: &str,
+        json: &str,
+    ) -> Result<OwnResponse, Problem> {
+        let tried = self.client.dry_run(application, input_of(kind), json).await?;
+        let (status, word) = match &tried.reply {
+            Ok(_) => (StatusCode::OK, None),
+            Err(failure) if failure.is_of_application() => {
+                let (status, word) = Cause::Refused.parts();
+                (status, Some(("error".to_owned(), word.into())))
+            }
+            Err(failure) => return Err(problem(failure, application)),
+        };
+        Ok(OwnResponse::new(status, to_json(&tried, Map::from_iter(word))))
     }
 }
 

@@ -1,9 +1,11 @@
 //! Conclave's own routes, as `openapi.json` describes them.
 
 mod applications;
+mod events;
 mod ledger;
 mod parameters;
 mod problem;
+mod sealed;
 
 use axum::http::StatusCode;
 use axum::http::request::Parts;
@@ -14,10 +16,13 @@ use conclave_consensus::clients::receipt::RECEIPT_BYTES_MAX;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::applications::Kind;
 use conclave_consensus::execution::sessions::RequestPosition;
-use conclave_etcd::{OwnResponse, OwnRoutes, Route};
+use conclave_etcd::{EventStream, OwnResponse, OwnRoutes, Route};
+use futures_util::future::BoxFuture;
+use serde_json::value::RawValue;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
+use super::backend::Backend;
 use crate::cli::common::receipt_file::receipt_version;
 use parameters::{Parameters, number};
 use problem::{Cause, Problem};
@@ -30,6 +35,12 @@ const LARGE_MAX: usize = 4;
 /// The most receipts and proofs that are fetched at once. Each has one request or value, and may wait for a checkpoint.
 const PROVING_MAX: usize = 64;
 
+/// The most streams of events. Each may hold several megabytes for a slow reader.
+const STREAMS_MAX: usize = 128;
+
+/// The most bytes of JSON whose envelopes are opened. That is more than any reply has.
+const OPENED_BYTES_MAX: usize = 5 << 20;
+
 /// The most changes of a history and requests of a block in one response, and their number by default.
 const LIMIT_MAX: u32 = 1000;
 const LIMIT_DEFAULT: u32 = 100;
@@ -37,6 +48,9 @@ const LIMIT_DEFAULT: u32 = 100;
 /// The routes, with the client that they use.
 pub(super) struct Api {
     client: Client,
+    /// The client for streams of events, which must not wait behind calls.
+    watching: Client,
+    streams: Arc<Semaphore>,
     allows_calls: bool,
     large: Arc<Semaphore>,
     proving: Semaphore,
@@ -44,10 +58,12 @@ pub(super) struct Api {
 
 impl OwnRoutes for Api {
     fn route(&self, head: &Parts) -> Result<Route<'_>, OwnResponse> {
-        let path = head.uri.path().strip_prefix("/conclave/v1/").unwrap_or_default();
-        let segments = Vec::from_iter(path.split('/'));
+        let segments = segments(head);
         let found = self.find(&segments, head);
-        let method = if matches!(segments[..], ["applications", _, _] | ["verify"]) {
+        let method = if matches!(
+            segments[..],
+            ["applications", _, "call" | "query"] | ["verify" | "wrap" | "open"]
+        ) {
             "POST"
         } else {
             "GET"
@@ -58,12 +74,23 @@ impl OwnRoutes for Api {
         }
         Ok(found?)
     }
+
+    fn events<'a>(
+        &'a self,
+        head: &'a Parts,
+    ) -> Option<BoxFuture<'a, Result<EventStream, OwnResponse>>> {
+        let ["applications", name, "events"] = segments(head)[..] else { return None };
+        let stream = async move { Ok(self.stream(name, head).await?) };
+        (head.method == "GET").then(|| Box::pin(stream) as _)
+    }
 }
 
 impl Api {
-    pub(super) fn new(client: Client, allows_calls: bool) -> Self {
+    pub(super) fn new(backend: &Backend, allows_calls: bool) -> Self {
         Self {
-            client,
+            client: backend.calls.clone(),
+            watching: backend.control.clone(),
+            streams: Arc::new(Semaphore::new(STREAMS_MAX)),
             allows_calls,
             large: Arc::new(Semaphore::new(LARGE_MAX)),
             proving: Semaphore::new(PROVING_MAX),
@@ -80,6 +107,21 @@ impl Api {
             }
             ["applications", name, "query"] => {
                 self.invocation(Kind::Query, name, &mut query, head)?
+            }
+            ["applications", _, "events"] => {
+                return Err(Cause::WrongMethod.because("this route takes only GET"));
+            }
+            ["wrap"] => {
+                let (prefix, about) = (query.text("prefix")?, query.text("about")?);
+                let body_bytes_max = self.client.transaction_bytes_max();
+                Route { body_bytes_max, ..reading("wrap", |body| self.wrap(prefix, about, body)) }
+            }
+            ["open"] => {
+                let discloses = query.flag("disclose")?;
+                Route {
+                    body_bytes_max: OPENED_BYTES_MAX,
+                    ..reading("open", move |body| self.open(body, discloses))
+                }
             }
             ["history"] => {
                 let (key, deleted) = (query.key()?, query.flag("deleted")?);
@@ -118,6 +160,17 @@ impl Api {
         };
         query.finish().map(|()| route)
     }
+}
+
+fn segments(head: &Parts) -> Vec<&str> {
+    head.uri.path().strip_prefix("/conclave/v1/").unwrap_or_default().split('/').collect()
+}
+
+/// The JSON of a body.
+fn json_in(body: &[u8]) -> Result<&str, Problem> {
+    let json = serde_json::from_slice(body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body));
+    json.map(RawValue::get)
+        .map_err(|error| Cause::Malformed.because(format!("the body is not JSON: {error}")))
 }
 
 /// A route that takes no body and changes nothing. Its handler returns JSON.

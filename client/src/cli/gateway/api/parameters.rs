@@ -24,6 +24,14 @@ impl<'a> Parameters<'a> {
         Ok(percent_decode_str(&key.replace('+', " ")).collect())
     }
 
+    pub(super) fn text(&mut self, name: &str) -> Result<String, Problem> {
+        let decode = |text: &str| {
+            Some(percent_decode_str(&text.replace('+', " ")).decode_utf8().ok()?.into_owned())
+        };
+        let missing = || Cause::Malformed.because(format!("the parameter {name} is missing"));
+        self.parsed(name, "UTF-8", decode)?.ok_or_else(missing)
+    }
+
     pub(super) fn flag(&mut self, name: &str) -> Result<bool, Problem> {
         Ok(self.parsed(name, "true or false", |text| text.parse().ok())?.unwrap_or(false))
     }

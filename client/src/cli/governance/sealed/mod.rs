@@ -1,6 +1,7 @@
 //! `conclave sealed`: prefixes whose values only chosen organizations can read.
 
 mod change;
+mod inputs;
 mod list;
 
 use clap::{Args, Subcommand};
@@ -20,7 +21,7 @@ use change::{Add, Create, Remove};
 /// Arguments of `sealed`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-`list` and `accept` work with any home. The others need an owner's, whose key must not be in ssh-agent.")]
+`list`, `accept` and `open` work with any home, and `wrap` with a client's. The others need an owner's, whose key must not be in ssh-agent.")]
 pub(in crate::cli) struct Sealed {
     #[command(subcommand)]
     action: Action,
@@ -51,6 +52,10 @@ enum Action {
     },
     /// Lists the sealed prefixes with their recipients and fingerprints
     List,
+    /// Encrypts a value for the recipients of a prefix, and prints the envelope that a call of an application can carry
+    Wrap(inputs::Wrap),
+    /// Copies JSON from standard input, and adds the field $opened to each envelope that this home can decrypt
+    Open(inputs::Open),
     /// Trusts the recipients of a prefix again, after its owner's key has changed or the ledger was restored
     Accept {
         /// The prefix
@@ -70,6 +75,8 @@ impl Sealed {
                 Action::Add(add) => add.run(client, common).await,
                 Action::Remove(remove) => remove.run(client, common).await,
                 Action::Key { out, passphrase } => hand_out(client, &out, passphrase, common).await,
+                Action::Wrap(wrap) => wrap.run(client).await,
+                Action::Open(open) => open.run(client).await,
                 Action::List => list::run(client, common).await,
                 Action::Accept { prefix, fingerprint } => {
                     accept(client, &prefix, &fingerprint, common).await

@@ -97,9 +97,10 @@ mod tests {
     #[test]
     fn the_buyer_releases_the_money_and_an_outsider_cannot() -> Result<(), Refused> {
         let funds = [("acme".into(), 100)].into();
-        let mut escrow = Sandbox::<Escrow>::deploy(&["acme", "globex", "initech"], funds)?;
+        let mut escrow = Sandbox::<Escrow>::built(&["acme", "globex", "initech"], funds)?;
         let open = Call::Open { deal: "anvils".into(), seller: "globex".into(), amount: 30 };
         assert_eq!(escrow.call(&Caller::of("acme"), open)?, 70);
+        assert!(escrow.fuel() < 1_000_000, "the call used {} fuel", escrow.fuel());
 
         let release = || Call::Release { deal: "anvils".into() };
         assert!(escrow.call(&Caller::of("initech"), release()).is_err());

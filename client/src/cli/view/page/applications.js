@@ -1,8 +1,9 @@
-// The screen "Applications": what is deployed and by whose votes, and a form for calls and queries.
+// The screen "Applications": what is deployed and by whose votes, its events, and a form for calls and queries.
 //
 // The address `#applications/NAME` chooses an application.
 
 import { call } from "./api.js";
+import { eventItems } from "./applications-events.js";
 import { formCard } from "./applications-form.js";
 import { versions } from "./applications-versions.js";
 import { foreign, h, redraw } from "./dom.js";
@@ -20,7 +21,9 @@ function create() {
   const [head, foot, form, newest] = [verdict(), legend(), formCard(), newestOnly()];
   const [names, runs] = [h("ul.tree.scroll"), h("ol.scrolls", { tabindex: 0, "aria-label": "Deployments" })];
   const [list, history] = [card("listed", names), card("deployments", runs)];
-  const cards = h(".cards", { hidden: true }, list.element, history.element, form.element);
+  const events = h("ol.scrolls", { tabindex: 0, "aria-label": "Newest events" });
+  const stream = card("emitted", events);
+  const cards = h(".cards", { hidden: true }, list.element, h(".stacked", history.element, stream.element), form.element);
   const guide = h(".card.guide", { hidden: true }, h(".empty",
     h("p", "An owner proposes a WebAssembly module, and the others approve it:"),
     h("code", "conclave propose deploy NAME 1 --module FILE"), h("code", "conclave approve ID --module FILE")));
@@ -48,7 +51,10 @@ function create() {
       h("a.item", { href: address(it), title: it.application }, h("bdi.cut", it.application), h("small", it.state)))));
     for (const link of names.querySelectorAll("a")) link.ariaCurrent = link.title === chosen?.application ? "true" : null;
     history.head("Deployments", "", certainty);
-    redraw(runs, read, () => chosen && versions(read));
+    redraw(runs, { ...read, events: null }, () => chosen && versions(read));
+    stream.element.hidden = !read.events;
+    stream.head("Events", "", certainty);
+    redraw(events, read.events, () => read.events && eventItems(read.events));
     form.show(chosen, picture.proves);
   }
 

@@ -1,0 +1,76 @@
+//! `conclave events`.
+
+use clap::Args;
+use conclave_client_lib::EventError;
+use conclave_client_lib::client::Client;
+use conclave_client_lib::events::EventId;
+use conclave_config::ExitCode;
+
+use super::common::{Common, closing, print_aside};
+use super::output::Failure;
+
+/// The most events that `--last` counts back.
+pub(super) const LAST_MAX: u32 = 1000;
+
+/// Arguments of `events`.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Prints each event as one line of JSON, from the oldest one that is kept. Runs until it is interrupted, and waits while the cluster \
+cannot be reached. Exits with 4 if the ledger does not go on from the given event.")]
+pub(super) struct Events {
+    /// The application, as `conclave applications` lists it
+    name: String,
+    /// Begins after the event with this id; 0 demands all events
+    #[arg(long, value_name = "ID")]
+    after: Option<EventId>,
+    /// Begins with the newest N events
+    #[arg(long, value_name = "N", conflicts_with = "after", value_parser = clap::value_parser!(u32).range(1..=LAST_MAX as i64))]
+    last: Option<u32>,
+    /// Ends after the newest event
+    #[arg(long)]
+    no_follow: bool,
+}
+
+impl Events {
+    pub(super) fn run(self, common: &Common) -> Result<ExitCode, Failure> {
+        let print = async {
+            let client = common.connect()?;
+            closing(&client, self.print(&client)).await.map(|()| ExitCode::Ok)
+        };
+        // An interrupted listing must not pass for a complete one.
+        if self.no_follow { common.block_on(print) } else { common.serve(print) }
+    }
+
+    async fn print(&self, client: &Client) -> Result<(), Failure> {
+        let after = start(client, &self.name, self.after, self.last).await?;
+        let mut events = client.events(&self.name, after).await?;
+        loop {
+            let next = if self.no_follow {
+                events.next_stored().await?
+            } else {
+                Some(events.next().await?)
+            };
+            let Some(event) = next else { return Ok(()) };
+            if !print_aside((event.to_json() + "\n").into_bytes()).await? {
+                return Ok(());
+            }
+        }
+    }
+}
+
+/// The event after which a stream begins: the given one, or else the one before the `last` few.
+pub(super) async fn start(
+    client: &Client,
+    name: &str,
+    after: Option<EventId>,
+    last: Option<u32>,
+) -> Result<Option<EventId>, EventError> {
+    let (None, Some(count)) = (after, last) else { return Ok(after) };
+    Ok(client.recent_events(name, count).await?.first().map(|it| it.record.previous))
+}
+
+impl From<EventError> for Failure {
+    fn from(error: EventError) -> Self {
+        Self::new(error.exit_code(), error.to_string())
+    }
+}

@@ -1,0 +1,45 @@
+//! An open proposal of either list.
+
+use conclave_consensus::execution::governance::extended::{ListedMotion, Proposals};
+use conclave_consensus::execution::governance::{Overview, Proposal};
+use conclave_crypto::Digest;
+
+/// An open proposal.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::cli) enum AnyProposal<'a> {
+    Released(&'a Proposal),
+    /// One for a motion of cluster version 4.
+    Extended(&'a Proposal<ListedMotion>),
+}
+
+impl<'a> AnyProposal<'a> {
+    /// The open proposals of both lists.
+    pub(in crate::cli) fn all(
+        overview: &'a Overview,
+        extended: &'a Proposals,
+    ) -> impl Iterator<Item = Self> {
+        overview
+            .governance
+            .proposals
+            .iter()
+            .map(Self::Released)
+            .chain(extended.open.iter().map(Self::Extended))
+    }
+
+    pub(in crate::cli) fn id(self) -> Digest {
+        self.in_words().id
+    }
+
+    /// The same proposal, with its motion as the end of "The proposal is to …".
+    pub(in crate::cli) fn in_words(self) -> Proposal<String> {
+        fn of(proposal: &Proposal<impl ToString>) -> Proposal<String> {
+            let Proposal { id, proposer, has_evidence, expires, .. } = *proposal;
+            let (motion, approvals) = (proposal.motion.to_string(), proposal.approvals.clone());
+            Proposal { id, motion, proposer, approvals, has_evidence, expires }
+        }
+        match self {
+            Self::Released(proposal) => of(proposal),
+            Self::Extended(proposal) => of(proposal),
+        }
+    }
+}

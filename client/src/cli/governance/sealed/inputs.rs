@@ -1,0 +1,76 @@
+//! `conclave sealed wrap` and `open`.
+
+use clap::Args;
+use conclave_client_lib::client::Client;
+use serde_json::value::RawValue;
+use std::io::{self, BufRead as _, BufReader};
+use tokio::sync::mpsc;
+
+use crate::cli::common::json_input::read_json;
+use crate::cli::common::print_aside;
+use crate::cli::output::{Failure, print};
+
+/// Arguments of `sealed wrap`.
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Each run makes another envelope, so a call that is sent again has to reuse the first."
+)]
+pub(super) struct Wrap {
+    /// The sealed prefix
+    prefix: String,
+    /// The subject that the application expects, such as the id of an auction; it is public
+    #[arg(long, value_name = "TEXT")]
+    about: String,
+    /// The value; - reads it from standard input
+    #[arg(allow_negative_numbers = true)]
+    json: String,
+}
+
+/// Arguments of `sealed open`.
+#[derive(Debug, Args)]
+#[command(after_help = "Prints each JSON value of the input as one line, as soon as it has come.")]
+pub(super) struct Open {
+    /// Makes $opened the opening, with which a call shows the value to the application and to everybody
+    #[arg(long)]
+    disclose: bool,
+}
+
+impl Wrap {
+    pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
+        let json = read_json("value", self.json).await?;
+        let wrapped = client.wrap(&self.prefix, &self.about, &json).await?;
+        print((serde_json::to_string(&wrapped).expect("plain fields") + "\n").as_bytes())
+    }
+}
+
+impl Open {
+    pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
+        let (sender, mut values) = mpsc::channel(1);
+        std::thread::spawn(move || read_values(&sender));
+        while let Some(value) = values.recv().await {
+            let value = value
+                .map_err(|error| Failure::invalid(format!("the input is not JSON: {error}")))?;
+            let opened = if self.disclose {
+                client.disclose_json(value.get()).await
+            } else {
+                client.open_json(value.get()).await
+            };
+            if !print_aside((opened? + "\n").into_bytes()).await? {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn read_values(sender: &mpsc::Sender<serde_json::Result<Box<RawValue>>>) {
+    const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
+    let mut input = BufReader::new(io::stdin());
+    if input.fill_buf().is_ok_and(|it| it.starts_with(BYTE_ORDER_MARK)) {
+        input.consume(BYTE_ORDER_MARK.len());
+    }
+    // The command may have ended.
+    let _ = serde_json::Deserializer::from_reader(input)
+        .into_iter()
+        .try_for_each(|it| sender.blocking_send(it));
+}
