@@ -23,6 +23,11 @@ export abstract class Application<Setup, Call, Query> {
   /** Runs once, when the proposal passes. `previous` is the version that it replaces, or -1. */
   abstract deploy(previous: i64, setup: Setup): void;
 
+  /** Runs when the owners have voted for another setup. By default it refuses. */
+  configure(setup: Setup): void {
+    refuse("this version cannot be configured");
+  }
+
   /** Executes a call of a writer or an admin, and returns the reply. */
   abstract call(caller: Caller, call: Call): Json;
 
@@ -50,6 +55,10 @@ export abstract class Application<Setup, Call, Query> {
         break;
       case Kind.Query:
         reply = this.query(this.readQuery(input()));
+        break;
+      case Kind.Configure:
+        this.configure(this.readSetup(input()));
+        end(Status.Configured, "null");
         break;
       case Kind.Check:
         this.check();

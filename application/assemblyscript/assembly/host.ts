@@ -10,6 +10,7 @@ export const enum Kind {
   Check,
   Forms,
   Explain,
+  Configure = 8,
 }
 
 /** The argument of the import `argument`. */
@@ -36,6 +37,7 @@ export const enum Status {
   Refused,
   Malformed,
   Panicked,
+  Configured,
 }
 
 /** Ends the run and drops its writes. The ledger records the reason. It never returns. */

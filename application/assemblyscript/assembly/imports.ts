@@ -26,6 +26,18 @@ export declare function remove(key: ArrayBuffer, length: i32): void;
 @external("conclave", "is_organization")
 export declare function isOrganization(name: ArrayBuffer, length: i32): bool;
 
+@external("conclave", "emit")
+export declare function emit(kind: ArrayBuffer, kindLength: i32, data: ArrayBuffer, dataLength: i32): i32;
+
+@external("conclave", "forget_events")
+export declare function forgetEvents(count: u32): void;
+
+@external("conclave", "sha256")
+export declare function sha256(bytes: ArrayBuffer, length: i32): i32;
+
+@external("conclave", "verify_ed25519")
+export declare function verifyEd25519(key: ArrayBuffer, keyLength: i32, message: ArrayBuffer, messageLength: i32, signature: ArrayBuffer, signatureLength: i32): bool;
+
 @external("conclave", "finish")
 export declare function finish(status: i32, text: ArrayBuffer, length: i32): void;
 

@@ -81,6 +81,19 @@ export function rangeBytes(
   return rows;
 }
 
+/** Emits an event. Refuses if the kind is not like an application's name, or the data exceeds 64 KiB. */
+export function emit(kind: string, data: Json): void {
+  const name = encode(kind);
+  const json = encode(data.toString());
+  const refusal = result(imports.emit(name, name.byteLength, json, json.byteLength));
+  if (refusal) refuse(String.UTF8.decode(refusal));
+}
+
+/** Removes up to `count` of the events of earlier runs, the oldest first. */
+export function forgetEvents(count: u32): void {
+  imports.forgetEvents(count);
+}
+
 /** The height of the block that executes the call; for a query, that of the last block. */
 export function height(): u64 {
   return imports.number(NumberOf.Height);

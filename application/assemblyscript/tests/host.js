@@ -1,6 +1,8 @@
 // A stand-in for the replica, without fuel, limits or rollback. The Rust tests use the real one.
 
-export const [DEPLOY, CALL, QUERY, CHECK, FORMS, EXPLAIN] = [0, 1, 2, 3, 4, 5];
+import { createHash } from "node:crypto";
+
+export const [DEPLOY, CALL, QUERY, CHECK, FORMS, EXPLAIN, CONFIGURE] = [0, 1, 2, 3, 4, 5, 8];
 
 /** Runs a fresh instance, and returns its reply, or its fault with the text. */
 export function run(module, kind, input, { rows = {}, name = "probe", version = 1n } = {}) {
@@ -26,8 +28,17 @@ export function run(module, kind, input, { rows = {}, name = "probe", version = 
         .slice(0, limit >>> 0);
       return offer(Buffer.concat(keys.flatMap((key) => [key, rows[key]]).map(withLength)));
     },
+    emit(kind, kindLength, data, dataLength) {
+      rows.event = `${text(kind, kindLength)} ${text(data, dataLength)}`;
+      return offer(kindLength > 0 ? undefined : "no kind");
+    },
+    forget_events: (count) => (rows.forgotten = count),
+    sha256: (at, length) => offer(createHash("sha256").update(text(at, length)).digest()),
+    verify_ed25519: (...parts) =>
+      [0, 2, 4].map((it) => text(parts[it], parts[it + 1])).join() === "k,me,sig",
     finish(status, at, length) {
-      outcome = ["", "refused: ", "malformed: ", "panicked: "][status] + text(at, length);
+      outcome =
+        ["", "refused: ", "malformed: ", "panicked: ", "configured: "][status] + text(at, length);
     },
   };
   const { exports } = new WebAssembly.Instance(module, { conclave });

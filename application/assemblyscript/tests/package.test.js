@@ -4,7 +4,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { test } from "node:test";
-import { CALL, DEPLOY, EXPLAIN, FORMS, QUERY, run } from "./host.js";
+import { CALL, CONFIGURE, DEPLOY, EXPLAIN, FORMS, QUERY, run } from "./host.js";
 
 const scratch = mkdtempSync(join(tmpdir(), "conclave-"));
 process.on("exit", () => rmSync(scratch, { recursive: true }));
@@ -96,6 +96,16 @@ test("a call sees its caller, its block and its rows", () => {
   equal(call("drain", '"",""', rows), "[]");
   equal(call("drain", '"b","c"', rows), "[2]");
   equal(call("drain", '"",null', rows), "[1,3]");
+});
+
+test("events, a configuration and cryptography reach the replica", () => {
+  const rows = {};
+  equal(call("emit", '"paid",{"a":1}', rows), "null");
+  equal(run(probe, CONFIGURE, "true", { rows }), "configured: null");
+  equal(JSON.stringify(rows), '{"forgotten":2,"event":"paid {\\"a\\":1}","setup":"true"}');
+  equal(call("emit", '"",1'), "refused: no kind");
+  equal(call("sha256", '"abc"'), `${0xba7816bf}`);
+  equal(call("verify", '"k","me","sig"') + call("verify", '"k","sig","me"'), "truefalse");
 });
 
 test("a row of another type is refused", () => {

@@ -1,6 +1,15 @@
 // An application whose calls reach the functions of the package, and whose queries echo.
 
-import { Application, Caller, Json, Role, checked, state } from "../assembly";
+import {
+  Application,
+  Caller,
+  Json,
+  Role,
+  checked,
+  sha256,
+  state,
+  verifyEd25519,
+} from "../assembly";
 
 export function run(kind: i32): void {
   new Probe("probe", 1).run(kind);
@@ -23,6 +32,10 @@ class Probe extends Application<bool, Json[], Json> {
     state.put("previous", Json.ofI64(previous));
   }
 
+  configure(setup: bool): void {
+    state.put("setup", Json.ofBool(setup));
+  }
+
   call(caller: Caller, call: Json[]): Json {
     const name = call[0].asString();
     if (name == "u64") return Json.ofU64(call[1].asU64());
@@ -33,6 +46,14 @@ class Probe extends Application<bool, Json[], Json> {
     if (name == "field") return call[1].only(["a"]).get("a");
     if (name == "keys") return Json.ofString(call[1].keys().join(""));
     if (name == "get") return Json.ofString(state.get(call[1].asString())!.asString());
+    if (name == "emit") {
+      state.forgetEvents(2);
+      state.emit(call[1].asString(), call[2]);
+      return Json.ofNull();
+    }
+    if (name == "sha256") return Json.ofU64(new DataView(sha256(utf8(call[1]))).getUint32(0));
+    if (name == "verify")
+      return Json.ofBool(verifyEd25519(utf8(call[1]), utf8(call[2]), utf8(call[3])));
     if (name == "drain") {
       const to: string | null = call[2].isNull() ? null : call[2].asString();
       const rows = state.range(call[1].asString(), to, 2);
@@ -52,4 +73,8 @@ class Probe extends Application<bool, Json[], Json> {
   query(json: Json): Json {
     return json;
   }
+}
+
+function utf8(json: Json): ArrayBuffer {
+  return String.UTF8.encode(json.asString());
 }
