@@ -17,13 +17,22 @@ fn a_module_has_the_results_of_its_native_twin_with_every_protocol() {
 
 #[test]
 fn calls_that_try_every_rule_have_the_results_of_the_model() {
+    hunt_reaches_all_marks("probe", "Applications");
+}
+
+#[test]
+fn a_module_is_configured_and_its_consumers_miss_no_event() {
+    hunt_reaches_all_marks("module", "Modules");
+}
+
+fn hunt_reaches_all_marks(application: &str, rule: &str) {
     let jobs = std::thread::available_parallelism().map_or(1, usize::from);
-    let options = Workload::named("probe").unwrap().options(Protocol::Pbft);
+    let options = Workload::named(application).unwrap().options(Protocol::Pbft);
     let until = Until::Seeds(30);
     let found = hunt(&Hunt { from: 0, until, jobs, options, stop_at_first: false }, &|_| ());
     assert!(found.findings.is_empty(), "{:?}", found.findings);
     let mut missing = found.coverage.missing();
-    missing.retain(|mark| mark.rule == "Applications");
+    missing.retain(|mark| mark.rule == rule);
     assert!(missing.is_empty(), "no seed reaches {missing:?}");
 }
 

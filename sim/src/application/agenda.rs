@@ -4,7 +4,7 @@ use super::module::Modules;
 use super::{PREFIX, Workload};
 use crate::random::Random;
 use conclave_consensus::execution::applications::{Kind, Request};
-use conclave_consensus::execution::governance::{Deploy, Motion};
+use conclave_consensus::execution::governance::{Deploy, Motion, extended};
 use conclave_crypto::digest::Digest;
 use std::collections::VecDeque;
 
@@ -17,6 +17,8 @@ pub(crate) enum Item {
     Decide(Box<Motion>),
     /// The owners vote on a module, with the digest of the second one.
     Module(Deploy, Vec<u8>, Vec<u8>),
+    /// An owner proposes the first of these configurations. All vote for the second, and then for the first.
+    Configure([extended::Motion; 2]),
     /// An owner adds a reader, which sends these operations.
     Reader(Vec<u8>),
 }
@@ -41,13 +43,23 @@ impl Agenda {
             items.push_back(decide(0, reserve("inner", format!("{PREFIX}inner/"))));
         }
         // A change of the voters may have ended the first attempt.
-        if let (Some(Modules { good, bad, .. }), Motion::Deploy(first)) =
-            (&workload.modules, &first)
+        if let (
+            Some(Modules { emitting: good, plain: (plain, _), bad, .. }),
+            Motion::Deploy(first),
+        ) = (&workload.modules, &first)
         {
-            let attempts = [(bad, good), (bad, bad), (good, good), (good, good)];
+            let attempts = [(bad, good), (bad, bad), (good, good), (good, good), (plain, plain)];
             items.extend(attempts.map(|(sent, named)| {
                 (0, Item::Module(first.clone(), sent.clone(), named.clone()))
             }));
+            let configure = |digit: u64| extended::Motion::Configure {
+                application: name.to_owned(),
+                setup: digit.to_string(),
+            };
+            for _ in 0..2 {
+                let setups = [2, random.below(2)].map(configure);
+                items.push_back((random.below(200_000), Item::Configure(setups)));
+            }
         } else {
             items.extend([decide(0, first.clone()), decide(0, first)]);
         }

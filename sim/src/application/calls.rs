@@ -1,6 +1,6 @@
 //! The requests with which clients use an application, or try to get around it.
 
-use super::{ApplicationRun, PREFIX};
+use super::{ApplicationRun, EVENTS, PREFIX};
 use conclave_consensus::execution::applications::{Kind, Request};
 use conclave_consensus::execution::kv::Transaction;
 use conclave_consensus::execution::kv::call::{
@@ -18,6 +18,9 @@ const IDEMPOTENCY_KEYS: u64 = 4;
 impl ApplicationRun {
     /// The operations of this client's next request; `None` if that is an ordinary transaction.
     pub(crate) fn request(&mut self, client: u16) -> Option<Vec<u8>> {
+        if (self.plants_events || self.model.has_events()) && self.random.chance(100) {
+            return Some(Transaction::put(format!("{EVENTS}stray"), "0").encode());
+        }
         let is_closed = self.model.is_closed();
         let writes_rows = match (is_closed, self.workload.takes_any_rows) {
             (true, _) => 150,

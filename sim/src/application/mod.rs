@@ -2,13 +2,14 @@
 //!
 //! A [`Workload`] is an application with a generator of calls. `calls` mixes those with requests that have to be refused,
 //! and `agenda` has the owners' proposals. The [`Model`] executes every block once more, compares the results, and checks
-//! the application's invariant after each change. `probe` is an application that tries every rule of execution.
+//! the application's invariant after each change. `events` has the consumers of a module's events. `probe` is an application that tries every rule of execution.
 //!
 //! All of this draws from a generator of its own, and no seed has it unless the [`Options`] ask for it.
 
 mod agenda;
 mod bank;
 mod calls;
+mod events;
 mod model;
 mod module;
 mod probe;
@@ -16,6 +17,7 @@ mod replicas;
 
 pub use agenda::Agenda;
 pub(crate) use agenda::Item;
+pub use events::STREAMS;
 pub use model::{INVARIANT, Model, RESULTS, ROWS};
 
 use crate::check::Violation;
@@ -27,6 +29,7 @@ use crate::run;
 use conclave_application::host::Code;
 use conclave_application::{Application, Applications, Json, applications};
 pub use conclave_config::Protocol;
+use conclave_consensus::common::version::ClusterVersion;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io::Write;
@@ -35,6 +38,9 @@ use std::sync::Arc;
 
 /// The application's prefix. It sorts before the keys of the ordinary requests, which a range without an end would find.
 const PREFIX: &str = "app/";
+
+/// The prefix of its events.
+const EVENTS: &str = "app.events/";
 
 /// The further requests of each client, at the start and after each decision about the application.
 pub(crate) const REQUESTS: u64 = 10;
@@ -83,6 +89,8 @@ pub struct ApplicationRun {
     other_build: Option<Code>,
     /// Whether disks fail while the application reads.
     has_faults: bool,
+    /// Whether clients write under the prefix of the events before that is closed.
+    plants_events: bool,
     /// The first input of each idempotency key.
     keyed_inputs: BTreeMap<u64, String>,
     random: Random,
@@ -193,8 +201,13 @@ pub(crate) fn add(plan: &mut Plan, options: &Options) {
     if other_build.is_some() {
         members.agenda.name_source_of_upgrade(!is_late);
     }
+    let has_modules = workload.modules.is_some();
+    if has_modules && random.chance(700) {
+        members.version_before_newest = ClusterVersion::THIRD;
+    }
     plan.application = Some(ApplicationRun {
-        model: Model::new(workload, &organizations),
+        model: Model::new(workload, &organizations, plan.seed),
+        plants_events: has_modules && random.chance(200),
         workload: workload.clone(),
         organizations,
         outdated: is_late.then(|| random.below(plan.n.into()) as u16),

@@ -1,9 +1,13 @@
 //! The model of a run with an application. It runs the application's code on rows of its own, and shares no other code
 //! with the executor.
 
-use super::{PREFIX, Workload};
+use super::events::{Expected, STREAMS, Streams};
+use super::module::Modules;
+use super::{EVENTS, PREFIX, Workload};
 use crate::check::store::Broken;
-use conclave_application::host::{Code, Environment, Fault, Invocation, Rows, Visitor};
+use conclave_application::host::{
+    Code, Environment, Fault, Function, Invocation, Report, Rows, Visitor,
+};
 use conclave_application::{Applications, Caller, Refused, fuel};
 use conclave_consensus::common::membership::{ClientEntry, Genesis, Role};
 use conclave_consensus::common::message::{Batch, BlockHeader, Change, SignedRequest};
@@ -12,9 +16,9 @@ use conclave_consensus::common::types::{ClientId, Sequence};
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::applications::{
-    Answer, Failure, Kind, ORGANIZATION_FUEL_MAX, Request, Write,
+    Answer, DEBT_MAX, Failure, Kind, ORGANIZATION_FUEL_MAX, REPAID_PER_BLOCK, Request, Write,
 };
-use conclave_consensus::execution::governance::{Motion, Operation, Reply};
+use conclave_consensus::execution::governance::{Motion, Operation, Reply, extended};
 use conclave_consensus::execution::kv::{ANSWER_BYTES_MAX, KeyChange, changes};
 use conclave_consensus::execution::ledger::BlockResult;
 use conclave_consensus::execution::sessions::RequestPosition;
@@ -40,13 +44,23 @@ pub struct Model {
     versions: Applications,
     height: Sequence,
     cluster_version: ClusterVersion,
-    /// The digest of the only module that is valid.
-    good_module: Option<Digest>,
+    modules: Option<Modules>,
     /// The rows under the prefix, by their keys without it.
     rows: BTreeMap<Vec<u8>, Vec<u8>>,
     is_closed: bool,
     in_force: Option<Code>,
+    is_module: bool,
     is_suspended: bool,
+    /// Whether the prefix of the events is closed, and whether a client has written there before.
+    has_events: bool,
+    has_planted_event: bool,
+    streams: Streams,
+    /// The events of the last run, until its result is compared.
+    expected_events: Option<Expected>,
+    /// The fuel that counts against each organization: its debt, or before version 4 its use in this block.
+    fuel: BTreeMap<String, u64>,
+    /// The setup of each proposal to configure that can still pass.
+    configurations: BTreeMap<Digest, String>,
     /// Whether the application was deployed, suspended or resumed since somebody last asked.
     has_news: bool,
     organizations: BTreeSet<String>,
@@ -64,21 +78,27 @@ struct Usage<'a> {
     header: &'a BlockHeader,
     /// The place of the present request.
     index: u32,
-    fuel: BTreeMap<String, u64>,
     result_bytes: usize,
 }
 
 impl Model {
-    pub(super) fn new(workload: &Workload, organizations: &[String]) -> Self {
+    pub(super) fn new(workload: &Workload, organizations: &[String], seed: u64) -> Self {
         Self {
             versions: workload.versions.clone(),
             height: Sequence(0),
             cluster_version: ClusterVersion::FIRST,
-            good_module: workload.modules.as_ref().map(|it| conclave_module::digest(&it.good)),
+            modules: workload.modules.clone(),
             rows: BTreeMap::new(),
             is_closed: false,
             in_force: None,
+            is_module: false,
             is_suspended: false,
+            has_events: false,
+            has_planted_event: false,
+            streams: Streams::new(seed),
+            expected_events: None,
+            fuel: BTreeMap::new(),
+            configurations: BTreeMap::new(),
             has_news: false,
             organizations: organizations.iter().cloned().collect(),
             added_clients: BTreeMap::new(),
@@ -94,6 +114,10 @@ impl Model {
 
     pub(super) fn is_closed(&self) -> bool {
         self.is_closed
+    }
+
+    pub(super) fn has_events(&self) -> bool {
+        self.has_events
     }
 
     pub(super) fn rows(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
@@ -113,11 +137,16 @@ impl Model {
         }
         assert_eq!(header.height, self.height.next(), "the model misses a block");
         self.height = header.height;
-        let mut usage = Usage { genesis, header, index: 0, fuel: BTreeMap::new(), result_bytes: 0 };
+        let repaid = if self.has_version_4() { REPAID_PER_BLOCK } else { u64::MAX };
+        self.fuel.values_mut().for_each(|debt| *debt = debt.saturating_sub(repaid));
+        let mut usage = Usage { genesis, header, index: 0, result_bytes: 0 };
         for (request, result) in batch.requests.iter().zip(results) {
             self.request(request, &result.outcome, &mut usage)?;
             usage.result_bytes += result.outcome.len();
             usage.index += 1;
+            if self.has_events {
+                self.streams.consume().map_err(|what| (STREAMS, what))?;
+            }
         }
         if let Some(Change::Version(switch)) = &batch.change
             && header.next_epoch > header.epoch
@@ -125,6 +154,10 @@ impl Model {
             self.cluster_version = switch.version;
         }
         Ok(())
+    }
+
+    fn has_version_4(&self) -> bool {
+        self.cluster_version >= ClusterVersion::FOURTH
     }
 
     fn request(
@@ -152,7 +185,23 @@ impl Model {
         {
             return self.govern(request.digest(), operation, reply, usage);
         }
+        if let Some(extended::Operation::Propose(extended::Motion::Configure { setup, .. })) =
+            extended::Operation::decode(operations)
+            && let Some(reply) = Reply::decode(&result)
+        {
+            self.configurations.insert(request.digest(), setup);
+            return self.govern(
+                request.digest(),
+                Operation::Approve(request.digest()),
+                reply,
+                usage,
+            );
+        }
         for (key, change) in changes(request, outcome) {
+            if key.starts_with(EVENTS.as_bytes()) && self.has_events {
+                return Err((ROWS, format!("a client plants {}", key.escape_ascii())));
+            }
+            self.has_planted_event |= key.starts_with(EVENTS.as_bytes());
             let Some(own) = key.strip_prefix(PREFIX.as_bytes()) else { continue };
             if self.is_closed {
                 return Err((ROWS, format!("a client changes {}", key.escape_ascii())));
@@ -169,8 +218,10 @@ impl Model {
         let founding = usage.genesis.clients.iter().find(|client| client.key == key);
         let client =
             self.added_clients.get(&key).or(founding).expect("the client of a call").clone();
-        let used = usage.fuel.get(&client.organization).copied().unwrap_or(0);
-        if used + fuel::CALL_MAX > ORGANIZATION_FUEL_MAX {
+        let used = self.fuel.get(&client.organization).copied().unwrap_or(0);
+        let most =
+            if self.has_version_4() { DEBT_MAX } else { ORGANIZATION_FUEL_MAX - fuel::CALL_MAX };
+        if used > most {
             return Failure::Busy.into();
         }
         let has_keys = call.kind == Kind::Call && self.cluster_version >= ClusterVersion::THIRD;
@@ -206,11 +257,11 @@ impl Model {
             Kind::Call => Invocation::Call(&caller, call.json),
             Kind::Query => Invocation::Query(call.json),
         };
-        let (answer, fuel) = self.run(&code, invocation, usage);
+        let (answer, fuel) = self.run((code, self.is_module), invocation.into(), usage);
         let surcharge = 3
             * fuel.saturating_sub(1_000_000)
-            * u64::from(self.cluster_version >= ClusterVersion::THIRD);
-        *usage.fuel.entry(client.organization).or_default() += fuel + surcharge;
+            * u64::from(self.cluster_version == ClusterVersion::THIRD);
+        *self.fuel.entry(client.organization).or_default() += fuel + surcharge;
         answer
     }
 
@@ -248,18 +299,27 @@ impl Model {
         };
         let motion = self.proposals.remove(&proposal);
         if let Some((deploy, digest)) = motion.as_ref().and_then(Motion::deployment) {
-            if matches!(motion, Some(Motion::DeployModule { .. })) && digest != self.good_module {
-                return self.compare(deploy, answer, Some(Failure::BadModule.into()), usage);
+            if let Some(module) = motion.as_ref().and_then(Motion::module) {
+                let expected = self.deploy_module(module, &deploy.setup, usage);
+                return self.compare(deploy, answer, Some(expected), usage);
             }
             if self.digests.get(&deploy.version).is_some_and(|known| Some(*known) != digest) {
                 return Err((RESULTS, format!("{deploy:?} runs again with another digest")));
             }
             let code = self.versions.find(&deploy.application, deploy.version).copied();
-            let expected = self.deploy(code.expect("a known version"), &deploy.setup, usage);
+            let expected =
+                self.deploy((code.expect("a known version"), false), &deploy.setup, usage);
             if expected.reply != Err(Failure::PrefixHasKeys) {
                 self.digests.extend(digest.map(|digest| (deploy.version, digest)));
             }
             return self.compare(deploy, answer, Some(expected), usage);
+        }
+        if answer.is_some() {
+            let setup = self.configurations.remove(&proposal);
+            let setup =
+                setup.ok_or((RESULTS, "a configuration passes that should be void".to_owned()))?;
+            let expected = self.configure(&setup, usage);
+            return self.compare(&setup, answer, Some(expected), usage);
         }
         match motion {
             Some(Motion::ReservePrefix { prefix, .. }) if prefix == PREFIX => self.is_closed = true,
@@ -279,21 +339,76 @@ impl Model {
         Ok(())
     }
 
-    fn deploy(&mut self, code: Code, setup: &str, usage: &Usage<'_>) -> Answer {
+    fn deploy_module(&mut self, digest: Digest, setup: &str, usage: &Usage<'_>) -> Answer {
+        let Modules { emitting, plain, .. } = self.modules.as_ref().expect("the run has modules");
+        if digest == conclave_module::digest(&plain.0) {
+            return self.deploy((plain.1, true), setup, usage);
+        }
+        if digest != conclave_module::digest(emitting) || !self.has_version_4() {
+            return Failure::BadModule.into();
+        }
+        if self.has_planted_event {
+            let reason = "its events need the prefix beside its own that ends in .events/, which has keys, or overlaps \
+                a seal or an application";
+            return Failure::Refused(reason.to_owned()).into();
+        }
+        self.has_events = true;
+        self.deploy((self.versions.codes()[0], true), setup, usage)
+    }
+
+    /// Takes the code, and whether it stands for a module.
+    fn deploy(&mut self, program: (Code, bool), setup: &str, usage: &Usage<'_>) -> Answer {
         if !self.is_closed && !self.rows.is_empty() {
             return Failure::PrefixHasKeys.into();
         }
         let previous = self.in_force.map(|code| code.version);
-        let (answer, _) = self.run(&code, Invocation::Deploy(previous, setup), usage);
+        let (answer, _) = self.run(program, Invocation::Deploy(previous, setup).into(), usage);
         if answer.reply.is_ok() {
-            (self.in_force, self.is_closed, self.has_news) = (Some(code), true, true);
+            (self.in_force, self.is_module) = (Some(program.0), program.1);
+            (self.is_closed, self.has_news) = (true, true);
+            self.configurations.clear();
         }
         answer
     }
 
+    fn configure(&mut self, setup: &str, usage: &Usage<'_>) -> Answer {
+        let Some(code) = self.in_force.filter(|_| self.is_module) else {
+            return Failure::Refused("only a module can be configured".to_owned()).into();
+        };
+        let (answer, _) = self.run((code, true), Function::Configure(setup), usage);
+        if answer.reply.is_ok() {
+            self.configurations.clear();
+        }
+        self.has_news = true;
+        answer
+    }
+
     /// Runs the application and applies its writes. Their versions are 0, since the model counts none.
-    fn run(&mut self, code: &Code, invocation: Invocation<'_>, usage: &Usage<'_>) -> (Answer, u64) {
-        let run = code.run(self, usage.environment(fuel::CALL_MAX), invocation);
+    fn run(
+        &mut self,
+        (code, is_module): (Code, bool),
+        function: Function<'_>,
+        usage: &Usage<'_>,
+    ) -> (Answer, u64) {
+        let fuel =
+            if is_module && self.has_version_4() { fuel::MODULE_MAX } else { fuel::CALL_MAX };
+        let Report { mut run, events, forgotten, .. } =
+            code.report(self, usage.environment(fuel), function);
+        if run.reply.is_ok() && !is_module && !events.is_empty() {
+            run.reply = Err(Refused::new("only a module can have events").into());
+        }
+        let caller = if let Function::Invoke(Invocation::Call(caller, _)) = function {
+            Some(caller)
+        } else {
+            None
+        };
+        let caller = caller.map(|it| (it.organization.clone(), ClientId::from_bytes(it.key)));
+        let origin = (
+            RequestPosition { height: self.height, index: usage.index },
+            usage.header.timestamp,
+            caller,
+        );
+        self.expected_events = run.reply.is_ok().then_some(Expected { events, forgotten, origin });
         let reply = run.reply.map_err(|fault| match fault {
             Fault::Refused(refused) => Failure::Refused(refused.reason().to_owned()),
             Fault::Malformed => Failure::Malformed,
@@ -315,18 +430,23 @@ impl Model {
 
     /// Compares a replica's answer with the model's, and then checks the invariant if a row has changed.
     fn compare(
-        &self,
+        &mut self,
         asked: &dyn std::fmt::Debug,
         mut found: Option<Answer>,
         expected: Option<Answer>,
         usage: &Usage<'_>,
     ) -> Result<(), Broken> {
+        let of_events = |it: &mut Write| it.key.starts_with(EVENTS.as_bytes());
+        let of_events =
+            found.iter_mut().flat_map(|it| it.writes.extract_if(.., of_events)).collect();
         let writes = found.iter_mut().flat_map(|answer| &mut answer.writes);
         writes.filter_map(|write| write.put.as_mut()).for_each(|(version, _)| *version = 0);
         if found != expected {
             let (found, expected) = (describe(found), describe(expected));
             return Err((RESULTS, format!("{asked:?} gave {found}, and in the model {expected}")));
         }
+        let appended = self.streams.append(of_events, self.expected_events.take());
+        appended.map_err(|what| (RESULTS, format!("after {asked:?}: {what}")))?;
         let has_written = found.is_some_and(|answer| !answer.writes.is_empty());
         let Some(code) = self.in_force.filter(|_| has_written) else { return Ok(()) };
         let checked = code.run(self, usage.environment(u64::MAX), Invocation::Check).reply;

@@ -66,6 +66,8 @@ pub const MARKS: &[Mark] = &[
     rare("a call of an application is told that the block is busy", "Applications"),
     rare("a write under an application's prefix is refused", "Applications"),
     rare("a block deploys a version that this replica lacks", "Applications"),
+    rare("an application is configured", "Modules"),
+    rare("a consumer finds its next events forgotten", "Modules"),
     required("a snapshot is saved", "Pruning"),
     required("blocks are pruned", "Pruning"),
     required("a ledger without its older blocks needs a snapshot", "Pruning"),

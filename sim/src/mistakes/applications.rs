@@ -98,7 +98,7 @@ pub(super) const ALL: &[Mistake] = &[
     ),
     mistake(
         "organization-fuel-unlimited",
-        "an organization may use any amount of fuel in a block",
+        "an organization may use any amount of fuel",
         &[RESULTS],
         CALM,
     ),

@@ -2,18 +2,21 @@
 
 use super::applications::PROBED;
 use super::{Mistake, Shape, mistake};
-use crate::application::RESULTS;
+use crate::application::{RESULTS, ROWS, STREAMS};
 use crate::plan::members::Changes;
 
 const MODULE: Shape = Shape { application: Some("module"), calm: true, ..PROBED };
 const CALM: &[Shape] = &[MODULE];
+
+/// The cluster may have version 3 for a while.
+const SWITCHING: &[Shape] = &[Shape { changes: Changes::Always, calm: false, ..MODULE }];
 
 pub(super) const ALL: &[Mistake] = &[
     mistake(
         "module-before-switch",
         "a module can be proposed in cluster version 2",
         &[RESULTS],
-        &[Shape { changes: Changes::Always, calm: false, ..MODULE }],
+        SWITCHING,
     ),
     mistake(
         "module-digest-unchecked",
@@ -55,6 +58,68 @@ pub(super) const ALL: &[Mistake] = &[
     mistake(
         "module-outlasts-native-upgrade",
         "an upgrade to native code leaves the module in force",
+        &[RESULTS],
+        CALM,
+    ),
+    mistake(
+        "more-fuel-before-switch",
+        "a module has the fuel of version 4 in version 3",
+        &[RESULTS],
+        SWITCHING,
+    ),
+    mistake(
+        "new-imports-before-switch",
+        "a module with events is deployed in version 3",
+        &[RESULTS],
+        SWITCHING,
+    ),
+    mistake("debt-before-switch", "fuel becomes a debt in version 3", &[RESULTS], SWITCHING),
+    mistake("debt-ends-with-its-block", "no debt of fuel is stored", &[RESULTS], CALM),
+    mistake(
+        "event-prefix-stays-open",
+        "clients may write under the prefix of a module's events",
+        &[ROWS],
+        CALM,
+    ),
+    mistake(
+        "events-over-foreign-keys",
+        "a module gets a prefix for its events that has keys",
+        &[RESULTS],
+        CALM,
+    ),
+    mistake(
+        "event-ids-unchecked",
+        "a stream compares only the numbers of events",
+        &[STREAMS],
+        CALM,
+    ),
+    mistake(
+        "event-head-unchecked",
+        "a stream accepts any id after which it finds no event",
+        &[STREAMS],
+        CALM,
+    ),
+    mistake(
+        "forgotten-events-skipped",
+        "a stream goes on with the oldest event that is kept",
+        &[STREAMS],
+        CALM,
+    ),
+    mistake(
+        "event-watch-begins-late",
+        "a stream's watch begins a revision too late",
+        &[STREAMS],
+        CALM,
+    ),
+    mistake(
+        "any-reply-configures",
+        "a module that replies as to `deploy` counts as configured",
+        &[RESULTS],
+        CALM,
+    ),
+    mistake(
+        "old-configuration-stays-open",
+        "a configuration leaves the other proposals to configure open",
         &[RESULTS],
         CALM,
     ),

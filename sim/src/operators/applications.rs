@@ -41,6 +41,15 @@ impl Operators {
                 }
                 steps.extend(decide(*motion));
             }
+            Item::Configure([first, second]) => {
+                let votes = || scene.chronicle().voters().iter().map(|it| Step::Approve(it.id.0));
+                steps.extend([
+                    Step::ProposeExtended(first),
+                    Step::SetAside,
+                    Step::ProposeExtended(second),
+                ]);
+                steps.extend(votes().chain([Step::SetAside]).chain(votes()));
+            }
             Item::Reader(operations) => {
                 let reader = self.new_key();
                 let join = Join::sign(&reader, &keys::organization(0), None);

@@ -9,7 +9,7 @@ use crate::random::Random;
 use conclave_consensus::common::join::Join;
 use conclave_consensus::common::roster::Stage;
 use conclave_consensus::common::types::{ClientId, ReplicaId};
-use conclave_consensus::execution::governance::{Closing, Motion, Operation, Reply};
+use conclave_consensus::execution::governance::{Closing, Motion, Operation, Reply, extended};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
 use std::collections::VecDeque;
@@ -34,6 +34,10 @@ pub(super) enum Step {
     Stray(ClientId),
     /// An owner proposes a motion with this evidence. The errand ends if that is denied.
     Propose(Box<Motion>, Vec<u8>),
+    /// The same for a motion of cluster version 4.
+    ProposeExtended(extended::Motion),
+    /// The next steps concern the proposal that was set aside, and the present one is set aside.
+    SetAside,
     /// The present owner of this replica approves the proposal.
     Approve(u16),
     /// All owners approve the proposal. The errand ends unless it passes.
@@ -77,6 +81,7 @@ pub(super) struct Errand {
     /// The requests that the step waits for.
     tickets: Vec<Ticket>,
     proposal: Digest,
+    set_aside: Digest,
 }
 
 impl Errand {
@@ -90,6 +95,7 @@ impl Errand {
             is_on_agenda: false,
             tickets,
             proposal,
+            set_aside: proposal,
         }
     }
 
@@ -135,11 +141,26 @@ impl Errand {
         let open = governance.proposals.iter().find(|it| it.id == self.proposal);
         let approval = || Operation::Approve(self.proposal).encode();
         let (from, operations) = match (step, reply) {
-            (Step::Propose(..), Some(Some(Reply::Voted { proposal, .. }))) => {
+            (
+                Step::Propose(..) | Step::ProposeExtended(_),
+                Some(Some(Reply::Voted { proposal, .. })),
+            ) => {
                 self.proposal = proposal;
                 return Progress::Done;
             }
-            (Step::Propose(..), Some(_)) => return Progress::Over,
+            (Step::Propose(..) | Step::ProposeExtended(_), Some(_)) => return Progress::Over,
+            (Step::ProposeExtended(motion), None) => {
+                let proposer =
+                    owners(scene).into_iter().nth(random.index(chronicle.voters().len()));
+                (
+                    proposer.into_iter().collect(),
+                    extended::Operation::Propose(motion.clone()).encode(),
+                )
+            }
+            (Step::SetAside, _) => {
+                std::mem::swap(&mut self.proposal, &mut self.set_aside);
+                return Progress::Done;
+            }
             (Step::Send(..) | Step::Approve(_) | Step::Withdraw, Some(_)) => return Progress::Done,
             (Step::Send(key, operations), None) => (vec![*key], operations.clone()),
             (Step::Propose(motion, evidence), None) => {

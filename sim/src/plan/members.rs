@@ -14,7 +14,7 @@ use conclave_config::Protocol;
 use conclave_consensus::common::membership::Limits;
 use conclave_consensus::common::quorum::Faults;
 use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::common::version::LeftBehind;
+use conclave_consensus::common::version::{ClusterVersion, LeftBehind};
 
 /// Seeds of a thousand whose members change, among those that may.
 const PERMILLE: u64 = 350;
@@ -80,6 +80,8 @@ pub struct MemberPlan {
     pub later_upgrades: Vec<Upgrade>,
     /// The changes that the operators try, in this order, each not before its time in microseconds.
     pub wishes: Vec<(u64, Wish)>,
+    /// The version of their first consents, if later ones follow.
+    pub version_before_newest: ClusterVersion,
     /// Their proposals about an application.
     pub agenda: Agenda,
     /// How many wishes are pursued at once.
@@ -116,6 +118,7 @@ impl MemberPlan {
             return Some(Self {
                 upgrades: new_cluster(n),
                 later_upgrades: Vec::new(),
+                version_before_newest: ClusterVersion::GOVERNED,
                 wishes: Vec::new(),
                 agenda: Agenda::default(),
                 together: usize::MAX,
@@ -165,6 +168,7 @@ impl MemberPlan {
         Self {
             upgrades: upgrades(&mut random, n, options.protocol),
             later_upgrades: Vec::new(),
+            version_before_newest: ClusterVersion::GOVERNED,
             wishes,
             agenda: Agenda::default(),
             together: *random.pick(&[1, 1, 2, 3]),

@@ -37,6 +37,7 @@ pub(super) struct Changing {
     upgrades: Vec<Option<Upgrade>>,
     /// The consents to the newest version that follow those, if they name an earlier one.
     later_upgrades: Vec<Option<Upgrade>>,
+    first_version: ClusterVersion,
     /// The peers that each engine named when its process last ran.
     peers: Vec<Vec<Member>>,
     /// When each client last knew the newest voters, microseconds; `None` unless nothing fails in this run.
@@ -55,7 +56,11 @@ impl<E: Simulated> World<E> {
     pub(super) fn prepare_changes(&mut self, mut plan: MemberPlan, is_quiet: bool) {
         let founders = self.fabric.genesis.membership.members.clone();
         let n = founders.len() as u16;
-        let first = first_version(plan.later_upgrades.len());
+        let first = if plan.later_upgrades.is_empty() {
+            ClusterVersion::NEWEST
+        } else {
+            plan.version_before_newest
+        };
         for id in 0..self.fabric.n {
             let home = &mut self.nodes[usize::from(id)].home;
             if id >= n {
@@ -77,6 +82,7 @@ impl<E: Simulated> World<E> {
         self.changing = Some(Changing {
             operators: Operators::new(&mut plan, n),
             upgrades: plan.upgrades.into_iter().map(|it| (it.at > 0).then_some(it)).collect(),
+            first_version: first,
             later_upgrades: plan.later_upgrades.into_iter().map(Some).collect(),
             peers: vec![Vec::new(); self.nodes.len()],
             informed_at: is_quiet.then(|| vec![0; self.clients.len()]),
@@ -200,10 +206,12 @@ impl<E: Simulated> World<E> {
     /// Gives an operator's consent when it is due, after the newest release is installed.
     fn upgrade(&mut self, id: u16) {
         let (now, is_healed) = (self.fabric.now, self.healed_at.is_some());
-        let Some(Changing { upgrades, later_upgrades, .. }) = &mut self.changing else { return };
-        let first = first_version(later_upgrades.len());
+        let Some(Changing { upgrades, later_upgrades, first_version, .. }) = &mut self.changing
+        else {
+            return;
+        };
         let (version, next) = match upgrades.get_mut(usize::from(id)).filter(|it| it.is_some()) {
-            Some(upgrade) => (first, Some(upgrade)),
+            Some(upgrade) => (*first_version, Some(upgrade)),
             None => (ClusterVersion::NEWEST, later_upgrades.get_mut(usize::from(id))),
         };
         let due = next.and_then(|it| it.take_if(|it| it.at <= now || is_healed));
@@ -419,9 +427,4 @@ impl<E: Simulated> World<E> {
         };
         self.strike_later([(at, fault), (at + 3 * down, Fault::Mend)]);
     }
-}
-
-/// The version to which operators consent first, if so many consents follow later.
-fn first_version(later_upgrades: usize) -> ClusterVersion {
-    if later_upgrades == 0 { ClusterVersion::NEWEST } else { ClusterVersion::GOVERNED }
 }

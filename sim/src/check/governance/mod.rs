@@ -17,6 +17,7 @@ use conclave_consensus::common::types::{ClientId, Epoch, ReplicaId, Sequence};
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::executor::Executed;
+use conclave_consensus::execution::governance::extended;
 use conclave_consensus::execution::governance::{Motion, Notice, Operation, Reply};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::VerifyingKey;
@@ -33,7 +34,7 @@ pub(super) struct Governance {
     /// The keys that replicas have named as their next owners.
     named: BTreeMap<ReplicaId, ClientId>,
     /// The motion and the approvals of each proposal that has not passed.
-    proposals: BTreeMap<Digest, (Motion, BTreeSet<ClientId>)>,
+    proposals: BTreeMap<Digest, (Option<Motion>, BTreeSet<ClientId>)>,
     /// Whether the cluster's version reserves the keys that open proposals name.
     reserves_keys: bool,
     /// The proposals whose keys became clients in such a version. They must have been closed before.
@@ -113,7 +114,14 @@ impl Governance {
             return Err("a request of a revoked or unknown key is executed".to_owned());
         }
         let Outcome::Executed(result) = outcome else { return Ok(()) };
-        let operation = request.operations().and_then(Operation::decode);
+        let mut operation = request.operations().and_then(Operation::decode);
+        if let Some(extended::Operation::Propose(_)) =
+            request.operations().and_then(extended::Operation::decode)
+        {
+            // The application's model judges its motion.
+            self.proposals.insert(request.digest(), (None, BTreeSet::new()));
+            operation = Some(Operation::Approve(request.digest()));
+        }
         match operation.zip(Reply::decode(result)) {
             None | Some((_, Reply::Denied(_))) => Ok(()),
             Some((operation, reply)) => {
@@ -140,7 +148,7 @@ impl Governance {
             Operation::Notice(notice) => return self.notice(sender, notice),
             Operation::Propose { motion, .. } => {
                 motion.joins().try_for_each(is_signed)?;
-                self.proposals.insert(id, (motion, [sender].into()));
+                self.proposals.insert(id, (Some(motion), [sender].into()));
             }
             Operation::Approve(id) => _ = self.approvals(&id)?.insert(sender),
             Operation::Withdraw(id) => _ = self.approvals(&id)?.remove(&sender),
@@ -162,7 +170,11 @@ impl Governance {
             Operation::AddClient { join, role, prefix } => {
                 is_signed(&join)?;
                 for (id, (motion, _)) in &self.proposals {
-                    if self.reserves_keys && motion.joins().any(|it| it.value.key == join.value.key)
+                    if self.reserves_keys
+                        && motion
+                            .iter()
+                            .flat_map(Motion::joins)
+                            .any(|it| it.value.key == join.value.key)
                     {
                         self.defeated.insert(*id);
                     }
@@ -216,7 +228,9 @@ impl Governance {
         let owners = voters.clone().filter_map(|voter| self.owners.get(&voter.id));
         let counted = owners.filter(|owner| approvals.contains(owner)).count();
         let mut needed = roles.epochs.quorum(epoch);
-        if let Some((deploy, _)) = self.proposals.get(&id).and_then(|it| it.0.deployment()) {
+        if let Some((deploy, _)) =
+            self.proposals.get(&id).and_then(|it| it.0.as_ref()?.deployment())
+        {
             let has_voted = |id| self.owners.get(id).is_some_and(|it| approvals.contains(it));
             let awaited =
                 voters.filter(|it| !deploy.without.contains(&it.id) && !has_voted(&it.id));
@@ -229,7 +243,9 @@ impl Governance {
             ));
         }
         match self.proposals.remove(&id) {
-            Some((motion, _)) if votes >= quorum => self.pass(motion, roles),
+            Some((motion, _)) if votes >= quorum => {
+                motion.map_or(Ok(()), |it| self.pass(it, roles))
+            }
             open => {
                 self.proposals.extend(open.map(|open| (id, open)));
                 Ok(())
