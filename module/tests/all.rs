@@ -4,5 +4,7 @@
 mod checker;
 mod examples;
 mod fuel;
+mod invoices;
 mod runs;
 mod support;
+mod version_4;

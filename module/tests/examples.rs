@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 const ORGANIZATIONS: [&str; 4] = ["acme", "globex", "zürich", "nobody"];
 
 /// A committed build, or a fresh one from the directory in `CONCLAVE_MODULES`.
-fn bytes(file: &str) -> Vec<u8> {
+pub(crate) fn bytes(file: &str) -> Vec<u8> {
     let directory =
         std::env::var("CONCLAVE_MODULES").unwrap_or_else(|_| "../examples/modules".to_owned());
     std::fs::read(format!("{directory}/{file}.wasm")).unwrap()
@@ -141,7 +141,9 @@ fn a_sandbox_shows_that_a_module_needs_more_fuel() {
     let module =
         &mut Sandbox::module(Module::load("bank", 1, &bytes("bank")).unwrap(), &["acme"], funds())
             .unwrap();
-    assert_eq!(pay(module, 300), Ok(8_700));
-    assert_eq!(pay(module, 1_000), Err("the application ran out of fuel".into()));
-    assert_eq!(pay(&mut Sandbox::deploy(&["acme"], funds()).unwrap(), 1_000), Ok(8_000));
+    assert_eq!(pay(module, 2_000), Ok(7_000));
+    assert_eq!(pay(module, 6_500), Err("the application ran out of fuel".into()));
+    let native = &mut Sandbox::deploy(&["acme"], funds()).unwrap();
+    assert_eq!([&mut *module, native].map(|bank| pay(bank, 1_000)), [Ok(6_000), Ok(8_000)]);
+    assert!(module.fuel() > 2 * native.fuel());
 }

@@ -22,6 +22,7 @@ mod frames;
 mod gateway;
 mod governance_commands;
 mod help;
+mod invoices;
 mod keys;
 mod leases;
 mod ledger_commands;

@@ -10,9 +10,41 @@ use conclave_tests::wait;
 use serde_json::json;
 
 use super::{ENTER, count};
+use crate::invoices;
+use crate::modules::deploy;
 use crate::view::open;
 
 const BANK: &[u8] = include_bytes!("../../../examples/modules/bank.wasm");
+
+#[test]
+fn a_configuration_is_approved_and_the_newest_events_are_shown() {
+    let Some(browser) = Browser::start(1280, 720) else { return };
+    let cluster = Cluster::start();
+    cluster.wait_owned();
+    deploy(
+        &cluster,
+        &["invoices", "1", "--setup", r#"{"banks":[]}"#],
+        &["--module", invoices::MODULE],
+    )
+    .succeeds();
+    let setup = r#"{"banks":["initech"]}"#;
+    let id = cluster.owner(0, &["propose", "configure", "invoices", setup]).succeeds().stdout;
+    cluster.owner(1, &["approve", id.trim()]).succeeds();
+    let owner = cluster.nodes[3].home.join("owner");
+    let view = ["view", "--listen", "127.0.0.1:0", "--owner", &owner.to_string_lossy()];
+    let page = Page::of(&view, Some(&cluster.client_home(0)));
+    browser.open(&format!("{}#members", page.url()));
+    browser.until_text(".proposals", setup);
+    browser.inspect("members-configuration");
+    browser.click("[data-approve='3']");
+    browser.until_text(".closed", "onfigure the application");
+    browser.click("#tabs [href='#applications']");
+    browser.until_text(".emitted", setup);
+    cluster.conclave(0, &["call", "invoices", &invoices::drafts(0..30, 1 << 50)]).succeeds();
+    browser.until_text(".emitted li", "acme/29");
+    assert_eq!(count(&browser, ".emitted li"), 20);
+    browser.inspect("applications-events");
+}
 
 #[test]
 fn a_module_is_approved_by_its_digest_and_replies_and_refusals_have_receipts() {

@@ -146,7 +146,7 @@ fn recovery(cluster: &Cluster) {
 }
 
 /// Whether any file below a directory has this text.
-fn contains(path: &Path, text: &str) -> bool {
+pub(crate) fn contains(path: &Path, text: &str) -> bool {
     match fs::read_dir(path) {
         Ok(entries) => entries.flatten().any(|entry| contains(&entry.path(), text)),
         Err(_) => fs::read(path).is_ok_and(|it| String::from_utf8_lossy(&it).contains(text)),

@@ -1,7 +1,7 @@
 //! Sealed prefixes, as owners, recipients and everybody else meet them.
 
 mod disclosures;
-mod leaks;
+pub(crate) mod leaks;
 mod recipients;
 mod recovery;
 
@@ -19,12 +19,12 @@ pub(crate) fn start(setup: Setup) -> Cluster {
 }
 
 /// Writes the recipient file of a replica's organization, and returns its path.
-fn recipient(cluster: &Cluster, id: usize, more: &[&str]) -> String {
+pub(crate) fn recipient(cluster: &Cluster, id: usize, more: &[&str]) -> String {
     let made = cluster.owner(id, &[&["sealed", "recipient"], more].concat()).succeeds();
     save(cluster, &format!("{id}{}.recipient", more.concat()), &made.stdout)
 }
 
-fn hand_out(cluster: &Cluster, id: usize) {
+pub(crate) fn hand_out(cluster: &Cluster, id: usize) {
     cluster.owner(id, &["sealed", "key", "--out", &text(&cluster.client_home(id))]).succeeds();
 }
 
