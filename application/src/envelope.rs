@@ -12,6 +12,8 @@ const DOMAIN: &[u8] = b"\x1bconclave/v1/call-commitment";
 /// The digits of the commitment in [`Envelope::sealed`]. They follow a mark of 8 bytes and the id of a secret.
 const COMMITMENT: Range<usize> = 80..144;
 
+const MALFORMED: &str = "the envelope is malformed";
+
 /// An encrypted value in an input, as `conclave sealed wrap` prints it. It commits its sender to the value, which replicas
 /// cannot read until they get the [`Opening`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,7 +46,7 @@ impl Envelope {
     /// of it, and later a copy of its opening.
     ///
     /// # Errors
-    /// If it names another organization or subject, or has no commitment.
+    /// If it names another organization or subject, or is malformed.
     pub fn check(&self, caller: &Caller, about: &str) -> Result<(), Refused> {
         if self.by != caller.organization {
             return Err(format!("the envelope was not made by {}", caller.organization).into());
@@ -52,7 +54,8 @@ impl Envelope {
         if self.about != about {
             return Err(format!("the envelope is not about {about}").into());
         }
-        self.commitment().map(drop)
+        let is_hex = self.sealed.bytes().all(|it| it.is_ascii_hexdigit());
+        if is_hex { self.commitment().map(drop) } else { Err(MALFORMED.into()) }
     }
 
     /// The value to which this envelope commits.
@@ -85,7 +88,7 @@ impl Envelope {
     }
 
     fn commitment(&self) -> Result<[u8; 32], Refused> {
-        self.sealed.get(COMMITMENT).and_then(from_hex).ok_or("the envelope is malformed".into())
+        self.sealed.get(COMMITMENT).and_then(from_hex).ok_or(MALFORMED.into())
     }
 
     fn commit(&self, blinding: &[u8; 32], value: &str) -> [u8; 32] {

@@ -78,14 +78,15 @@ def pause_or_exit(error: Exception) -> None:
     """Wait before another attempt, unless the gateway's response is final."""
     if isinstance(error, HTTPError) and error.code not in MAY_PASS:
         sys.exit(f"{error.code} {error.read().decode().strip()}")
-    time.sleep(0.5)
+    sys.stderr.write(f"trying again after: {error}\n")
+    time.sleep(1)
 
 
 if __name__ == "__main__":
     match sys.argv[1:]:
         case [gateway, "call", idempotency_key, step]:
-            sys.stdout.write(call(gateway, idempotency_key, step))
+            sys.stdout.write(call(gateway.rstrip("/"), idempotency_key, step))
         case [gateway, "mirror", path]:
-            mirror(gateway, path)
+            mirror(gateway.rstrip("/"), path)
         case _:
             sys.exit(__doc__)

@@ -42,7 +42,10 @@ fn rows(reply: Result<Reply, Refused>) -> usize {
 #[test]
 fn one_query_lists_a_thousand_invoices_and_one_call_updates_five_hundred() {
     let mut sandbox = deploy::<Invoices>("invoices", 1_000);
-    assert_eq!(rows(sandbox.query(Query::List { status: Status::Registered, after: None })), 1_000);
+    assert_eq!(
+        rows(sandbox.query(Query::List { status: Status::Registered, after: None, limit: None })),
+        1_000
+    );
     assert!(sandbox.fuel() < 20_000_000, "{}", sandbox.fuel());
     let ids = (0..500).map(|number| format!("Mill/{number}")).collect();
     sandbox.call(&Caller::of("Retail"), Step::Accept(ids)).unwrap();
@@ -58,7 +61,8 @@ fn at_most_one_bank_finances_an_invoice_and_none_can_copy_a_bid() {
     assert_eq!(sandbox.configure(banks(&["Gamma"])), Err("Gamma is not an organization".into()));
     let mut step =
         |by, step| sandbox.call(&Caller::of(by), step).map(drop).map_err(|it| it.to_string());
-    let (rate, opening) = Envelope::for_test("Alpha", &id(), &150);
+    let (mut rate, opening) = Envelope::for_test("Alpha", &id(), &150);
+    rate.prefix = "Alpha/Mill/".into();
     let bid = |id: &str, rate: &Envelope| Step::Bid { id: id.into(), rate: rate.clone() };
     assert_eq!(step("Retail", bid("Mill/0", &rate)).unwrap_err(), "only the listed banks may bid");
     assert_eq!(
@@ -70,7 +74,14 @@ fn at_most_one_bank_finances_an_invoice_and_none_can_copy_a_bid() {
         "the envelope was not made by Beta"
     );
     let mut copy = rate.clone();
-    copy.by = "Beta".into();
+    copy.sealed.push('\u{1}');
+    assert_eq!(step("Alpha", bid("Mill/0", &copy)).unwrap_err(), "the envelope is malformed");
+    (copy.by, copy.sealed) = ("Beta".into(), rate.sealed.clone());
+    assert_eq!(
+        step("Beta", bid("Mill/0", &copy)).unwrap_err(),
+        "a bid is sealed under BANK/SUPPLIER/"
+    );
+    copy.prefix = "Beta/Mill/".into();
     step("Alpha", bid("Mill/0", &rate)).and_then(|()| step("Beta", bid("Mill/0", &copy))).unwrap();
     let award = |bank: &str, value: &str| {
         let mut opening = opening.clone();
@@ -87,7 +98,7 @@ fn at_most_one_bank_finances_an_invoice_and_none_can_copy_a_bid() {
     step("Mill", award("Alpha", "150")).unwrap();
     assert_eq!(step("Mill", award("Alpha", "150")).unwrap_err(), "the invoice is financed");
     let Ok(Reply::Page(page)) =
-        sandbox.query(Query::List { status: Status::Financed, after: None })
+        sandbox.query(Query::List { status: Status::Financed, after: None, limit: None })
     else {
         panic!()
     };
@@ -103,8 +114,15 @@ fn the_new_index_is_refused_until_the_migration_has_finished() {
         deploy::<Invoices>("invoices", 150).upgrade::<InvoicesV2>(banks(&[])).unwrap();
     sandbox.advance_time(120);
     assert!(
-        sandbox.query(QueryV2::Due { after: None }).unwrap_err().reason().contains("not built yet")
+        sandbox
+            .query(QueryV2::Due { after: None, limit: None })
+            .unwrap_err()
+            .reason()
+            .contains("not built yet")
     );
-    assert!(matches!(sandbox.call(&Caller::of("Beta"), Step::Migrate), Ok(Reply::Migrated(true))));
-    assert_eq!(rows(sandbox.query(QueryV2::Due { after: None })), 120);
+    assert!(matches!(
+        sandbox.call(&Caller::of("Beta"), Step::Migrate(150)),
+        Ok(Reply::Migrated(true))
+    ));
+    assert_eq!(rows(sandbox.query(QueryV2::Due { after: None, limit: None })), 120);
 }

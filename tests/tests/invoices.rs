@@ -45,9 +45,19 @@ fn an_invoice_is_financed_after_sealed_bids_and_an_upgrade_migrates() {
         "{tried}"
     );
     call(&cluster, 0, accept).exits(4).says(&["only its buyer"]);
-    call(&cluster, 1, accept).succeeds();
+    let [receipt, genesis] =
+        [cluster.scratch("receipt"), cluster.genesis()].map(|it| it.display().to_string());
+    cluster.conclave(1, &["call", "invoices", accept, "--receipt", &receipt]).succeeds();
+    let proven = cluster
+        .conclave(2, &["receipt", "verify", &receipt, "--genesis", &genesis])
+        .succeeds()
+        .stdout;
+    assert!(
+        proven.contains(r#"id: "152-"#) && proven.contains(r#"data: '["acme/7",null]'"#),
+        "{proven}"
+    );
 
-    let bids = [(2, "initech/", WINNING_RATE), (3, "umbrella/", LOSING_RATE)].map(
+    let bids = [(2, "initech/acme/", WINNING_RATE), (3, "umbrella/acme/", LOSING_RATE)].map(
         |(bank, prefix, rate)| {
             cluster
                 .conclave(bank, &["sealed", "wrap", prefix, "--about", "acme/7", rate])
@@ -108,8 +118,7 @@ fn an_invoice_is_financed_after_sealed_bids_and_an_upgrade_migrates() {
     let blocks = cluster.nodes[1].ledger("export", &[]).succeeds().stdout;
     assert!(blocks.contains(WINNING_RATE) && !blocks.contains(LOSING_RATE));
     assert!(cluster.nodes.iter().all(|node| !contains(&node.home, LOSING_RATE)));
-    let [file, genesis] =
-        [cluster.scratch("blocks"), cluster.genesis()].map(|it| it.display().to_string());
+    let file = cluster.scratch("blocks").display().to_string();
     std::fs::write(&file, blocks).expect("our own directory");
     let audit =
         command::run(&binaries::conclave_node(), ["ledger", "audit", &file, "--genesis", &genesis])
@@ -129,6 +138,9 @@ fn admit_umbrella(cluster: &Cluster) {
     propose(r#"{"banks":["hooli"]}"#)
         .exits(4)
         .says(&["no vote was cast", "hooli is not an organization"]);
+    let leak =
+        ["propose", "upgrade", "invoices", "2", "--module", MODULE, "--setup", r#"{"$opened":1}"#];
+    cluster.owner(0, &leak).exits(3).says(&["nothing was sent"]);
     propose(r#"{"banks":7}"#).exits(4).says(&["banks: invalid type"]);
     let id = propose(r#"{"banks":["initech","umbrella"]}"#).succeeds().stdout;
     assert_eq!(cluster.owner(1, &["proposals", "--ids"]).succeeds().stdout[..16], *id.trim());
@@ -147,7 +159,8 @@ fn upgrade(cluster: &Cluster) {
     .succeeds();
     let due = || cluster.conclave(0, &["query", "invoices", r#"{"due":{}}"#]);
     due().exits(4).says(&["not built yet"]);
-    assert_eq!(call(cluster, 2, r#""migrate""#).succeeds().stdout, "true\n");
+    let migrated = [(); 2].map(|()| call(cluster, 2, r#"{"migrate":100}"#).succeeds().stdout);
+    assert_eq!(migrated, ["false\n", "true\n"]);
     let now_ms = UNIX_EPOCH.elapsed().expect("a clock").as_millis() as u64;
     call(cluster, 0, &drafts(150..151, now_ms + 4_000)).succeeds();
     wait::until("the invoice to be due", || {

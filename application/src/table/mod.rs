@@ -16,7 +16,11 @@ pub use page::Page;
 use crate::state::decode;
 use crate::{Json, Refused, State};
 
-/// The name of an index, and the function that gives a row's value in it. A row without a value is left out.
+/// The most bytes of an id, and of a text in an index with its escapes. So a row that was stored fits into any later index.
+const TEXT_BYTES_MAX: usize = 256;
+
+/// The name of an index, and the function that gives a row's value in it. A row without a value is left out. So is one with a
+/// text of more than 256 bytes, where `%` and `/` count three, and [`Table::page`] refuses such a text.
 ///
 /// Entries are stored, so an index whose function changes needs a new name.
 pub type Index<T> = (&'static str, fn(&T) -> Option<IndexValue>);
@@ -80,8 +84,11 @@ impl<T: Json> Table<T> {
     /// Adds a row.
     ///
     /// # Errors
-    /// When one with this id exists, and as [`State::put`].
+    /// When one with this id exists or the id has more than 256 bytes, and as [`State::put`].
     pub fn insert(&self, state: &mut State<'_>, id: &str, row: &T) -> Result<(), Refused> {
+        if id.len() > TEXT_BYTES_MAX {
+            return Err("an id may have at most 256 bytes".into());
+        }
         let key = self.row_key(id);
         if state.get_bytes(key.as_bytes())?.is_some() {
             return Err(format!("{id} is in {} already", self.name).into());
@@ -123,7 +130,7 @@ impl<T: Json> Table<T> {
     }
 
     fn values(&self, row: &T) -> Vec<Option<IndexValue>> {
-        self.indexes.iter().map(|(_, value_of)| value_of(row)).collect()
+        self.indexes.iter().map(|(_, value_of)| value_of(row).filter(IndexValue::fits)).collect()
     }
 
     /// Takes the values of a row in all indexes, or none if it is absent.
@@ -154,6 +161,12 @@ impl<T: Json> Table<T> {
 
     fn entry_key(&self, index: &str, IndexValue(value): &IndexValue, id: &str) -> Vec<u8> {
         [self.name, "/by/", index, "/", value, "/", id].concat().into_bytes()
+    }
+}
+
+impl IndexValue {
+    fn fits(&self) -> bool {
+        self.0.len() <= TEXT_BYTES_MAX
     }
 }
 

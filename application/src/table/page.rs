@@ -31,7 +31,7 @@ impl<T: Json> Table<T> {
     /// page before.
     ///
     /// # Errors
-    /// When the table has no such index, [`Self::reindex`] has not finished it, `limit` is 0, or no fuel is left.
+    /// When the table has no such index, [`Self::reindex`] has not finished it, the text is too long, `limit` is 0, or no fuel is left.
     pub fn page(
         &self,
         state: &State<'_>,
@@ -40,7 +40,9 @@ impl<T: Json> Table<T> {
         after: Option<&str>,
         limit: usize,
     ) -> Result<Page<T>, Refused> {
-        let value = value.into();
+        let value = Some(value.into())
+            .filter(IndexValue::fits)
+            .ok_or("an index has no text of more than 256 bytes")?;
         self.read_page(state, index, [&value, &value], after, limit)
     }
 

@@ -107,9 +107,9 @@ impl<T: Json> Table<T> {
             let key = str::from_utf8(key).map_err(|_| "a key in the range is not UTF-8")?;
             let (id, row) = (&key[prefix.len()..], decode::<T>(key, bytes)?);
             state.put(key, &row)?;
-            for (index, value_of) in self.indexes {
+            for ((index, _), value) in self.indexes.iter().zip(self.values(&row)) {
                 if progress.building.iter().any(|name| name == index)
-                    && let Some(value) = value_of(&row)
+                    && let Some(value) = value
                 {
                     state.put_bytes(&self.entry_key(index, &value, id), [])?;
                 }

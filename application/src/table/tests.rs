@@ -118,3 +118,22 @@ fn each_mistake_has_its_sentence_and_no_cursor_leaves_its_value() {
         Ok(())
     });
 }
+
+#[test]
+fn a_long_text_that_was_stored_before_its_index_does_not_stop_the_migration() {
+    let long = "x".repeat(5_000);
+    let environment = Environment {
+        height: 0,
+        time_ms: 0,
+        key_bytes_max: 4_096,
+        value_bytes_max: 9_000,
+        fuel: u64::MAX,
+    };
+    let run = metered(&Memory::default(), environment, "", |state| {
+        BY_AMOUNT.insert(state, "a", &(long.clone(), 1))?;
+        assert!(BY_AMOUNT.insert(state, &long[..257], &Row::default()).is_err());
+        assert!(BY_OWNER.reindex(state, 9)?);
+        BY_OWNER.page(state, "owner", &long, None, 1).map(|_| String::new()).map_err(Fault::from)
+    });
+    assert_eq!(run.reply, Err(Refused::new("an index has no text of more than 256 bytes").into()));
+}

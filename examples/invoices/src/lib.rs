@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 const INVOICES: Table<Invoice> =
     Table::new("inv", &[("status", |it| Some(it.status.name().into()))]);
 
-/// The most invoices of a page.
+/// The invoices of a page, by default.
 const PAGE_ROWS: usize = 1000;
 
 /// The first version.
@@ -39,6 +39,8 @@ pub enum Query {
         status: Status,
         /// The `next` of the page before.
         after: Option<String>,
+        /// The most invoices; by default a thousand.
+        limit: Option<usize>,
     },
 }
 
@@ -80,7 +82,8 @@ impl Application for Invoices {
     }
 
     fn query(state: &State<'_>, query: Query) -> Result<Reply, Refused> {
-        let Query::List { status, after } = query;
-        INVOICES.page(state, "status", status.name(), after.as_deref(), PAGE_ROWS).map(Reply::Page)
+        let Query::List { status, after, limit } = query;
+        let limit = limit.unwrap_or(PAGE_ROWS);
+        INVOICES.page(state, "status", status.name(), after.as_deref(), limit).map(Reply::Page)
     }
 }

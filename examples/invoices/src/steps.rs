@@ -4,11 +4,8 @@ use crate::{Draft, Financing, Invoice, Reply, Status};
 use conclave_application::{Caller, Envelope, Opening, Refused, State, Table};
 use serde::{Deserialize, Serialize};
 
-/// The most bytes of a bid's texts. Otherwise one bank could make an invoice too large for any other.
-const BID_BYTES_MAX: usize = 1024;
-
-/// The invoices that one call migrates. Its fuel lasts for so many even if each has several bids.
-pub(crate) const MIGRATED_ROWS: usize = 100;
+/// The digits of the envelope of any rate. With longer ones, a bank could make an invoice too large for all others.
+const SEALED_DIGITS_MAX: usize = 304;
 
 /// A step in the life of invoices.
 #[derive(Serialize, Deserialize)]
@@ -34,8 +31,8 @@ pub enum Step {
         /// The opening of its bid.
         opening: Opening,
     },
-    /// Builds the indexes that an upgrade has added. Anybody repeats it until the reply is true.
-    Migrate,
+    /// Adds so many invoices to the indexes of an upgrade. Anybody repeats it until the reply is true.
+    Migrate(usize),
 }
 
 impl Step {
@@ -55,7 +52,7 @@ impl Step {
             Self::Award { id, bank, opening } => {
                 award(invoices, state, own, &id, (bank, &opening))?
             }
-            Self::Migrate => return invoices.reindex(state, MIGRATED_ROWS).map(Reply::Migrated),
+            Self::Migrate(count) => return invoices.reindex(state, count).map(Reply::Migrated),
         }
         Ok(Reply::Done)
     }
@@ -69,7 +66,8 @@ fn register(
 ) -> Result<(), Refused> {
     let Draft { number, buyer, amount, due_ms, document } = draft;
     require(state.is_organization(&buyer), "the buyer is not an organization")?;
-    require(document.len() == 64, "a document's SHA-256 has 64 digits")?;
+    let is_digest = document.len() == 64 && document.bytes().all(|it| it.is_ascii_hexdigit());
+    require(is_digest, "a document's SHA-256 has 64 hexadecimal digits")?;
     // An event that a partner's database cannot store would stop its mirror.
     require(i64::try_from(amount.max(due_ms)).is_ok(), "a number is too large")?;
     let (supplier, status, bids) = (own.to_owned(), Status::Registered, [].into());
@@ -105,10 +103,12 @@ fn bid(
 ) -> Result<(), Refused> {
     let (banks, now_ms) = (state.get::<Vec<String>>("banks")?.unwrap_or_default(), state.time_ms());
     require(banks.contains(&caller.organization), "only the listed banks may bid")?;
-    require(rate.prefix.len() + rate.sealed.len() <= BID_BYTES_MAX, "the bid is too large")?;
+    require(rate.sealed.len() <= SEALED_DIGITS_MAX, "the bid is too large")?;
     rate.check(caller, id)?;
     invoices.update(state, id, |invoice| {
         invoice.require(Status::Accepted, now_ms)?;
+        let prefix = format!("{}/{}/", rate.by, invoice.supplier);
+        require(rate.prefix == prefix, "a bid is sealed under BANK/SUPPLIER/")?;
         require(invoice.bids.insert(rate.by.clone(), rate.clone()).is_none(), "a bank bids once")
     })?;
     state.emit("bid", &(id, rate))

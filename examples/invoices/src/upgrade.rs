@@ -1,6 +1,5 @@
 //! The second version, which lists overdue invoices. Its new index is built by a migration, beside the other calls.
 
-use crate::steps::MIGRATED_ROWS;
 use crate::{Invoice, Invoices, PAGE_ROWS, Query, Reply, Setup, Status, Step};
 use conclave_application::{Application, Caller, Refused, State, Table};
 use serde::{Deserialize, Serialize};
@@ -21,6 +20,8 @@ pub enum QueryV2 {
     Due {
         /// The `next` of the page before.
         after: Option<String>,
+        /// The most invoices; by default a thousand.
+        limit: Option<usize>,
     },
     /// As in the first version.
     List {
@@ -28,6 +29,8 @@ pub enum QueryV2 {
         status: Status,
         /// The `next` of the page before.
         after: Option<String>,
+        /// The most invoices; by default a thousand.
+        limit: Option<usize>,
     },
 }
 
@@ -40,7 +43,7 @@ impl Application for InvoicesV2 {
     type Reply = Reply;
 
     fn deploy(state: &mut State<'_>, _: Option<u32>, setup: Setup) -> Result<(), Refused> {
-        INVOICES.reindex(state, MIGRATED_ROWS)?;
+        INVOICES.reindex(state, 0)?;
         Self::configure(state, setup)
     }
 
@@ -54,11 +57,12 @@ impl Application for InvoicesV2 {
 
     fn query(state: &State<'_>, query: QueryV2) -> Result<Reply, Refused> {
         match query {
-            QueryV2::Due { after } => INVOICES
-                .page_between(state, "due", 0..=state.time_ms(), after.as_deref(), PAGE_ROWS)
-                .map(Reply::Page),
-            QueryV2::List { status, after } => {
-                Invoices::query(state, Query::List { status, after })
+            QueryV2::Due { after, limit } => {
+                let (due, limit) = (0..=state.time_ms(), limit.unwrap_or(PAGE_ROWS));
+                INVOICES.page_between(state, "due", due, after.as_deref(), limit).map(Reply::Page)
+            }
+            QueryV2::List { status, after, limit } => {
+                Invoices::query(state, Query::List { status, after, limit })
             }
         }
     }
