@@ -9,6 +9,7 @@ use std::time::Instant;
 
 use crate::applications::reason_with;
 use crate::client::Client;
+use crate::dry_run::check_unopened;
 use crate::error::ClientError;
 use crate::governing::GovernError;
 
@@ -38,6 +39,7 @@ impl Client {
 
     /// Names the field for which an application takes this input for malformed, if the replicas can.
     pub async fn explain(&self, kind: Kind, application: &str, json: &str) -> Option<String> {
+        check_unopened(json).ok()?;
         let input = input_of(kind);
         let advice =
             self.advice(&Inquiry::Explain(application.to_owned(), input, json.to_owned())).await;

@@ -292,6 +292,9 @@ pub fn reason(failure: &Failure) -> String {
 #[doc(hidden)]
 pub fn reason_with(failure: &Failure, words: Option<&str>) -> String {
     let words = words.filter(|it| !it.is_empty()).map(|it| {
+        // Rust's message begins with this word, with which the failure ends.
+        let it =
+            it.strip_prefix("panicked ").filter(|_| *failure == Failure::Panicked).unwrap_or(it);
         format!(": {}", printable(&it.chars().take(500).collect::<String>().replace('\n', " ")))
     });
     reason(failure) + &words.unwrap_or_default()

@@ -8,6 +8,7 @@ use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::applications::{Advice, DryRun, Inquiry};
 use std::time::{Instant, UNIX_EPOCH};
 
+use crate::call_failure::CallFailure;
 use crate::client::Client;
 use crate::error::ClientError;
 
@@ -34,7 +35,9 @@ impl Client {
                 .await?;
         }
         if !self.has_version_4().await {
-            return Err(ClientError::Invalid("a dry run needs cluster version 4".to_owned()));
+            let why = "a dry run needs cluster version 4, to which the cluster switches once its operators have run \
+                `conclave-node consent 4`";
+            return Err(ClientError::Invalid(why.to_owned()));
         }
         let (application, json) = (application.to_owned(), json.to_owned());
         let operations = Inquiry::DryRun { application, input, json, time: now() }.encode();
@@ -43,12 +46,22 @@ impl Client {
             let read = self.read_unordered(operations.clone(), Consistency::Linearizable, called);
             let Some(state) = read.await? else { continue };
             let Advice::DryRun(result) = Advice::decode(&state.answer) else {
-                let why = "only a client's key can try a call or a query, and only an owner's a configuration";
+                let why = if input == Input::Setup {
+                    "this key is not authorized to configure; it takes the key of an owner, whose home you give with --home"
+                } else {
+                    "an owner's key cannot call or query; give a client's home with --home"
+                };
                 return Err(ClientError::Invalid(why.to_owned()));
             };
             return Ok(result);
         }
-        let why = "no quorum of the replicas agrees on the dry run: too few reply, or its rows keep changing; try again";
+        // If replicas are missing, this names them.
+        let rest = self.clone().with_timeout(self.timeout().saturating_sub(called.elapsed()));
+        if let Err(CallFailure::Client(error)) = rest.barrier().await {
+            return Err(error);
+        }
+        let why =
+            "the replicas do not agree on the dry run, because its rows keep changing; try again";
         Err(ClientError::Answer(why.to_owned()))
     }
 
@@ -67,7 +80,10 @@ pub(crate) fn now() -> Timestamp {
 }
 
 /// Refuses an input that has the value of an envelope, before any replica sees it.
-pub(crate) fn check_unopened(json: &str) -> Result<(), ClientError> {
+///
+/// # Errors
+/// If it has.
+pub fn check_unopened(json: &str) -> Result<(), ClientError> {
     if has_opened(json) {
         return Err(ClientError::Invalid(format!(
             "the input has a field {OPENED}, which would publish a sealed value, so nothing was sent; remove the field"

@@ -19,6 +19,7 @@ pub use conclave_consensus::execution::applications::{EventId, EventRecord};
 use conclave_config::ExitCode;
 use conclave_consensus::clients::client::watch::WatchOptions;
 use conclave_consensus::clients::events::EventCursor;
+use conclave_consensus::clients::frames::page_wire::PageQuery;
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::applications::EventHead;
@@ -60,7 +61,7 @@ enum Source {
 #[non_exhaustive]
 pub enum EventError {
     /// No module of an application with this name has ever had events.
-    #[error("no application {} has events; only a module that emits some has, from cluster version 4 on", shown(.0, 80))]
+    #[error("no application {} is deployed, or it has no module that emits events; `conclave applications` lists them", shown(.0, 80))]
     NoEvents(String),
     /// The ledger does not go on from the consumer's last event.
     #[error(transparent)]
@@ -89,6 +90,26 @@ impl Client {
         events.fetch().await.map(|()| events)
     }
 
+    /// The id after which the newest `count` events follow, as far as they are kept. With 0 it is that of the newest event.
+    ///
+    /// # Errors
+    /// [`EventError`].
+    pub async fn id_before_last(
+        &self,
+        application: &str,
+        count: u64,
+    ) -> Result<EventId, EventError> {
+        let prefix = self.event_prefix(application).await?;
+        let EventHead { newest, .. } = self.event_head(&prefix).await?;
+        let from = EventId::key(&prefix, (newest.number + 1).saturating_sub(count));
+        let rows = Range::new(KeyRange { from, to: Some(EventHead::key(&prefix)) });
+        let first = self
+            .first_page(&PageQuery { entries_max: 1, counts: false, ..PageQuery::first(&rows) })
+            .await?;
+        let record = first.page.entries.first().and_then(|it| EventRecord::decode(&it.entry.value));
+        Ok(record.map_or(newest, |(_, record)| record.previous))
+    }
+
     /// The newest events of an application, at most `count`, the oldest first.
     ///
     /// # Errors
@@ -99,13 +120,10 @@ impl Client {
         count: u32,
     ) -> Result<Vec<Event>, EventError> {
         let prefix = self.event_prefix(application).await?;
-        let values = async |keys| self.list(&Range::new(keys)).await.map(|it| it.result.entries);
-        let head = values(KeyRange::key(EventHead::key(&prefix))).await?.pop();
-        let head =
-            head.and_then(|it| wire::decode::<EventHead>(&it.value, wire::FRAME_BYTES_MAX).ok());
-        let end = head.unwrap_or_default().newest.number + 1;
-        let from = EventId::key(&prefix, end.saturating_sub(count.into()));
-        let rows = values(KeyRange { from, to: Some(EventId::key(&prefix, end)) }).await?;
+        let end = self.event_head(&prefix).await?.newest.number + 1;
+        let [from, to] =
+            [end.saturating_sub(count.into()), end].map(|it| EventId::key(&prefix, it));
+        let rows = self.list(&Range::new(KeyRange { from, to: Some(to) })).await?.result.entries;
         Ok(EventCursor::new(prefix, None)
             .on_rows(rows.iter().map(|it| (&it.key[..], &it.value[..])))?)
     }
@@ -116,6 +134,18 @@ impl Client {
     /// As [`Self::transact`].
     pub async fn event_prefixes(&self) -> Result<EventPrefixes, ClientError> {
         self.read_event_prefixes(self.consistency_of_inquiries()).await
+    }
+
+    async fn event_head(&self, prefix: &str) -> Result<EventHead, CallFailure> {
+        let row = self
+            .list(&Range::new(KeyRange::key(EventHead::key(prefix))))
+            .await?
+            .result
+            .entries
+            .pop();
+        Ok(row
+            .and_then(|it| wire::decode(&it.value, wire::FRAME_BYTES_MAX).ok())
+            .unwrap_or_default())
     }
 
     /// Only a prefix that is closed to writers counts, or a writer could plant events.

@@ -5,6 +5,7 @@
 
 pub use crate::advice::input_of;
 pub use crate::browse::receipts::BEFORE_VERSION_3;
+pub use crate::dry_run::check_unopened;
 pub use crate::lease::clock::{since_boot, sleep_while};
 pub use crate::proven_height::proven_height;
 pub use crate::stored_members::StoredMembers;

@@ -9,9 +9,6 @@ use conclave_config::ExitCode;
 use super::common::{Common, closing, print_aside};
 use super::output::Failure;
 
-/// The most events that `--last` counts back.
-pub(super) const LAST_MAX: u32 = 1000;
-
 /// Arguments of `events`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -24,7 +21,7 @@ pub(super) struct Events {
     #[arg(long, value_name = "ID")]
     after: Option<EventId>,
     /// Begins with the newest N events
-    #[arg(long, value_name = "N", conflicts_with = "after", value_parser = clap::value_parser!(u32).range(1..=LAST_MAX as i64))]
+    #[arg(long, value_name = "N", conflicts_with = "after")]
     last: Option<u32>,
     /// Ends after the newest event
     #[arg(long)]
@@ -66,7 +63,7 @@ pub(super) async fn start(
     last: Option<u32>,
 ) -> Result<Option<EventId>, EventError> {
     let (None, Some(count)) = (after, last) else { return Ok(after) };
-    Ok(client.recent_events(name, count).await?.first().map(|it| it.record.previous))
+    client.id_before_last(name, count.into()).await.map(Some)
 }
 
 impl From<EventError> for Failure {

@@ -27,19 +27,20 @@ pub struct Event {
     pub record: EventRecord,
 }
 
-/// The reason why a stream cannot go on after this event.
+/// The reason why a stream cannot go on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Gap {
-    /// The next event is gone.
+    /// The consumer's next event is gone. The id is that of the last event that is.
     #[error(
-        "the application has forgotten the events that follow {0}; read its rows again, and follow the events from there"
+        "the application has forgotten its events through {0}, and so the next one; read its rows again, and then follow the \
+         events after that id"
     )]
     Forgotten(EventId),
-    /// The ledger does not have this event.
+    /// The ledger does not have this event, the consumer's last one.
     #[error(
         "the ledger has no event {0}: the id is mistyped or of another application, or the cluster was restored; in that case \
-         read the application's rows again"
+         begin again after 0"
     )]
     Unknown(EventId),
 }
@@ -122,7 +123,7 @@ impl EventCursor {
                 if last.number < previous.number && !mistake!("forgotten-events-skipped") =>
             {
                 reached!("a consumer finds its next events forgotten");
-                return Err(Gap::Forgotten(last));
+                return Err(Gap::Forgotten(previous));
             }
             Some(last)
                 if last.number >= previous.number

@@ -1,6 +1,7 @@
 //! `conclave propose`.
 
 use clap::{Args, Subcommand};
+use conclave_client_lib::for_cli::check_unopened;
 use conclave_config::ExitCode;
 use conclave_config::genesis::join_file;
 use conclave_config::genesis::settings::parse_limit;
@@ -246,6 +247,8 @@ impl Propose {
             AnySubject::Configure(configure) => return configure.run(common).await,
         };
         let mut motion = subject.motion(common).await?;
+        // The rehearsal already shows the setup to the replicas.
+        motion.deployment().map_or(Ok(()), |(deploy, _)| check_unopened(&deploy.setup))?;
         let (mut rows, mut keeps_prefix) = (RowReader::default(), false);
         let (receipt, evidence, force) = match subject {
             Subject::AddReplica(AddReplica { receipt, evidence, risks, .. })

@@ -3,7 +3,7 @@
 use conclave_config::ExitCode;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
-use std::{fs, io};
+use std::{env, fs, io};
 
 use super::cache::Cache;
 use super::new::altered_library_file;
@@ -76,11 +76,14 @@ fn compile(project: &Path, is_quiet: bool) -> Result<Built, Failure> {
         cargo.env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f")).env("CARGO_INCREMENTAL", "0");
         cargo
     };
-    // Cargo judges the project's own files by their times, which an archive can set. Only fetched packages never change.
-    let root = metadata["workspace_root"].as_str().unwrap_or_default();
-    let is_own = |it: &&Value| {
-        it["source"].is_null() || directory_of(it).is_some_and(|it| it.starts_with(root))
+    // Cargo judges a project's files by their times, which an archive can set. Only the packages that it has fetched never change.
+    let home = env::var_os("CARGO_HOME")
+        .map(PathBuf::from)
+        .or_else(|| Some(env::home_dir()?.join(".cargo")));
+    let is_fetched = |it: &Value| {
+        directory_of(it).zip(home.as_ref()).is_some_and(|(it, home)| it.starts_with(home))
     };
+    let is_own = |it: &&Value| it["source"].is_null() || !is_fetched(it);
     let own = packages.iter().filter(is_own).filter_map(|it| it["name"].as_str());
     output(cargo("clean").arg("--quiet").args(own.flat_map(|name| ["--package", name])))?;
     let messages = output(

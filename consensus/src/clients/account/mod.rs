@@ -24,7 +24,7 @@ use crate::common::message::RequestBody;
 use crate::common::outcome::{Outcome, Refusal};
 use crate::common::types::{RequestNumber, Sequence, SessionId};
 use crate::common::wire;
-use crate::execution::applications::{self, Failure, Kind};
+use crate::execution::applications::{self, EventId, EventRecord, Failure, Kind};
 use crate::execution::governance::{self, extended};
 use crate::execution::kv::call::{self, OpResult, Response, TxnResult};
 use crate::execution::kv::{self, Implied};
@@ -43,6 +43,22 @@ pub struct Account {
     json: Box<RawValue>,
     #[serde(skip)]
     verdict: Verdict,
+    /// The writes of the result that are events. The JSON has only their bytes.
+    #[serde(skip)]
+    decoded: Decoded,
+}
+
+#[derive(Clone, Debug, Serialize)]
+struct Decoded {
+    events: Vec<EventRow>,
+}
+
+#[derive(Clone, Debug, Serialize)]
+struct EventRow {
+    key: ByteBuf,
+    id: String,
+    kind: String,
+    data: String,
 }
 
 /// How the cluster answered a request.
@@ -135,7 +151,12 @@ impl Account {
             Verdict::Refused(_) => "refused",
             Verdict::Repeated(_) => "repeated",
         };
-        Self { json: exact::to_json(&Document { outcome, request, result, session }), verdict }
+        let decoded = Decoded { events: result.events() };
+        Self {
+            json: exact::to_json(&Document { outcome, request, result, session }),
+            verdict,
+            decoded,
+        }
     }
 
     /// The JSON, on one line.
@@ -152,7 +173,7 @@ impl Account {
 
     /// The same facts as indented lines for people. Every text that somebody chose is in quotation marks, and has no character
     /// that is invisible or moves the cursor. One of more than `characters_max` characters is cut, and `…` follows its closing mark.
-    /// If the request did not do what it reads like, a sentence says so first.
+    /// If the request did not do what it reads like, a sentence says so first. Rows that are events are decoded at the end.
     #[must_use]
     pub fn outline(&self, characters_max: usize) -> String {
         let sentence = match &self.verdict {
@@ -169,7 +190,11 @@ impl Account {
                 format!("This request changed nothing: it had run in block {height}.\n")
             }
         };
-        sentence + &outline::of(self.json(), characters_max)
+        let mut text = sentence + &outline::of(self.json(), characters_max);
+        if !self.decoded.events.is_empty() {
+            text += &outline::of(exact::to_json(&self.decoded).get(), characters_max);
+        }
+        text
     }
 }
 
@@ -215,6 +240,25 @@ impl Answered<'_> {
             })
             .or_else(|| applications::Answer::decode(bytes).map(Self::Application))
             .or_else(|| kv::Answer::decode(bytes).ok().map(Self::Transaction))
+    }
+
+    fn events(&self) -> Vec<EventRow> {
+        let (Self::Application(answer)
+        | Self::Governance(governance::Reply::Deployed { answer, .. })) = self
+        else {
+            return Vec::new();
+        };
+        let event = |write: &applications::Write| {
+            let (id, EventRecord { kind, data, .. }) = EventRecord::decode(&write.put.as_ref()?.1)?;
+            let is_event = write.key.ends_with(&EventId::key(".events/", id.number));
+            is_event.then(|| EventRow {
+                key: write.key.clone().into(),
+                id: id.to_string(),
+                kind,
+                data,
+            })
+        };
+        answer.writes.iter().filter_map(event).collect()
     }
 
     fn verdict(&self) -> Verdict {

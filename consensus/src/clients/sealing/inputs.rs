@@ -49,10 +49,13 @@ impl Wrapped {
 
 /// Copies JSON onto one line without any field [`OPENED`], and then adds those that `open` gives. Numbers keep all their digits.
 ///
+/// A part below 128 levels, or an object with a name that is not Unicode, becomes a string. An error there would let one event stop
+/// all who read it.
+///
 /// # Errors
-/// If the text is not JSON, or has more than 128 levels.
+/// If the text is not JSON.
 pub fn open_all(json: &str, open: Opener<'_>) -> serde_json::Result<String> {
-    copy(serde_json::from_str(json)?, open, DEPTH_MAX)
+    Ok(copy(serde_json::from_str(json)?, open, DEPTH_MAX))
 }
 
 /// The JSON of an opening's value; `None` if its sender has sealed something else.
@@ -85,29 +88,35 @@ pub fn has_opened(json: &str) -> bool {
     false
 }
 
-fn copy(value: &RawValue, open: Opener<'_>, levels: usize) -> serde_json::Result<String> {
+fn copy(value: &RawValue, open: Opener<'_>, levels: usize) -> String {
     let text = value.get();
-    if !text.starts_with(['[', '{']) {
-        return Ok(text.to_owned());
-    }
-    let levels =
-        levels.checked_sub(1).ok_or_else(|| serde::de::Error::custom("it is nested too deeply"))?;
-    let mut parts = Vec::new();
-    if text.starts_with('[') {
-        for item in serde_json::from_str::<Vec<&RawValue>>(text)? {
-            parts.push(copy(item, open, levels)?);
+    let copied = match (text.as_bytes().first(), levels.checked_sub(1)) {
+        (Some(b'['), Some(levels)) => {
+            serde_json::from_str(text).ok().map(|items: Vec<&RawValue>| {
+                format!(
+                    "[{}]",
+                    Vec::from_iter(items.iter().map(|it| copy(it, open, levels))).join(",")
+                )
+            })
         }
-        return Ok(format!("[{}]", parts.join(",")));
-    }
-    let Fields(fields) = serde_json::from_str(text)?;
-    for (name, value) in fields.iter().filter(|(name, _)| name != OPENED) {
-        parts.push(format!("{}:{}", json!(name), copy(value, open, levels)?));
-    }
-    let plain = format!("{{{}}}", parts.join(","));
-    let Some(opened) = serde_json::from_str(&plain).ok().and_then(|it| open(&it)) else {
-        return Ok(plain);
+        (Some(b'{'), Some(levels)) => {
+            serde_json::from_str(text).ok().map(|it| copy_object(it, open, levels))
+        }
+        (Some(b'[' | b'{'), None) => None,
+        _ => Some(text.to_owned()),
     };
-    Ok(format!(r#"{{{},"{OPENED}":{opened}}}"#, parts.join(",")))
+    copied.unwrap_or_else(|| json!(text).to_string())
+}
+
+fn copy_object(Fields(fields): Fields<'_>, open: Opener<'_>, levels: usize) -> String {
+    let kept = fields.iter().filter(|(name, _)| name != OPENED);
+    let parts = Vec::from_iter(
+        kept.map(|(name, value)| format!("{}:{}", json!(name), copy(value, open, levels))),
+    )
+    .join(",");
+    let plain = format!("{{{parts}}}");
+    let opened = serde_json::from_str(&plain).ok().and_then(|it| open(&it));
+    opened.map_or(plain, |opened| format!(r#"{{{parts},"{OPENED}":{opened}}}"#))
 }
 
 impl<'de> Deserialize<'de> for Fields<'de> {
@@ -149,7 +158,10 @@ mod tests {
                 r#"[1.00000000000000000001,{{{good},"$opened":7}},{{{bad}}},{{{good},"x":0}}]"#
             )
         );
-        assert!(open_all(&("[".repeat(129) + &"]".repeat(129)), &mut |_| None).is_err());
+        let deep = "[".repeat(128) + r#"{"$opened":1}"# + &"]".repeat(128);
+        for odd in [&deep, r#"{"\ud800":1,"$opened":1}"#] {
+            assert!(has_opened(odd) && !has_opened(&open_all(odd, &mut |_| None).unwrap()));
+        }
         let nested = Opening::new([0; 32], br#"{"$opened":1,"a":2}"#.to_vec());
         assert_eq!(value_of(&nested).unwrap(), r#"{"a":2}"#);
         assert_eq!(value_of(&Opening::new([0; 32], b"1,\"by\":2".to_vec())), None);

@@ -5,7 +5,7 @@ use super::{APPLICATIONS, DEPLOYED, EVENT_PREFIXES, Registry, parse, row_key};
 use crate::common::types::{Sequence, Timestamp};
 use crate::common::version::ClusterVersion;
 use crate::common::wire;
-use crate::execution::applications::Failure;
+use crate::execution::applications::{EventId, Failure};
 use crate::execution::governance::{
     APPLICATIONS_MAX, ClosedPrefixes, Closing, Denial, Deploy, DeployRun, Deployment, Deployments,
     EventPrefixes, Motion, SETUP_BYTES_MAX,
@@ -43,14 +43,23 @@ impl Registry {
         view: &dyn TableReader,
         Deploy { application, prefix, .. }: &Deploy,
     ) -> Result<Option<Failure>, StorageError> {
-        let prefix = EventPrefixes::beside(prefix).into_bytes();
-        let is_taken = !self.event_prefixes.0.contains_key(application)
-            && (self.closed_prefixes().overlaps(&prefix)
-                || self.seals.overlapping(&prefix).is_some()
-                || (has_keys(view, &prefix)? && !mistake!("events-over-foreign-keys")));
-        let reason = "its events need the prefix beside its own that ends in .events/, which has keys, or overlaps \
-            a seal or an application";
-        Ok(is_taken.then(|| Failure::Refused(reason.to_owned())))
+        let prefix = EventPrefixes::beside(prefix);
+        let (bytes, longest) = (prefix.as_bytes(), EventId::key(&prefix, 0).len());
+        let obstacle = if self.event_prefixes.0.contains_key(application) {
+            return Ok(None);
+        } else if self.closed_prefixes().overlaps(bytes) {
+            "overlaps that of another application"
+        } else if self.seals.overlapping(bytes).is_some() {
+            "overlaps a sealed one"
+        } else if self.configuration().is_some_and(|it| longest > it.limits.key_bytes_max as usize)
+        {
+            "is too long for key_bytes_max"
+        } else if has_keys(view, bytes)? && !mistake!("events-over-foreign-keys") {
+            "has keys"
+        } else {
+            return Ok(None);
+        };
+        Ok(Some(Failure::Refused(format!("its events need the prefix {prefix}, which {obstacle}"))))
     }
 
     /// Closes the prefix of this deployment's events to writers, unless it is closed.

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use super::parameters::Parameters;
 use super::problem::{Cause, Problem};
 use super::{Api, STREAMS_MAX};
-use crate::cli::events::{LAST_MAX, start};
+use crate::cli::events::start;
 
 /// A quiet stream gets a comment this often, so that each side notices when the other is gone.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
@@ -22,7 +22,7 @@ impl Api {
     pub(super) async fn stream(&self, name: &str, head: &Parts) -> Result<EventStream, Problem> {
         let mut query = Parameters::of(head.uri.query().unwrap_or_default());
         let after = query.parsed("after", "the id of an event, or 0", |text| text.parse().ok())?;
-        let last = query.number("last", 1..=LAST_MAX)?;
+        let last = query.number("last", 0..=u32::MAX)?;
         let follows =
             query.parsed("follow", "true or false", |text| text.parse().ok())?.unwrap_or(true);
         query.finish()?;

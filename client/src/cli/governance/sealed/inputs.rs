@@ -2,13 +2,14 @@
 
 use clap::Args;
 use conclave_client_lib::client::Client;
+use conclave_consensus::clients::sealing::inputs::{OPENED, Wrapped, open_all};
 use serde_json::value::RawValue;
 use std::io::{self, BufRead as _, BufReader};
 use tokio::sync::mpsc;
 
 use crate::cli::common::json_input::read_json;
 use crate::cli::common::print_aside;
-use crate::cli::output::{Failure, print};
+use crate::cli::output::{Failure, note, print};
 
 /// Arguments of `sealed wrap`.
 #[derive(Debug, Args)]
@@ -47,6 +48,7 @@ impl Open {
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let (sender, mut values) = mpsc::channel(1);
         std::thread::spawn(move || read_values(&sender));
+        let mut has_noted = false;
         while let Some(value) = values.recv().await {
             let value = value
                 .map_err(|error| Failure::invalid(format!("the input is not JSON: {error}")))?;
@@ -55,12 +57,29 @@ impl Open {
             } else {
                 client.open_json(value.get()).await
             };
-            if !print_aside((opened? + "\n").into_bytes()).await? {
+            let opened = opened?;
+            if !has_noted && has_closed_envelope(&opened) {
+                has_noted = true;
+                note(
+                    "some envelopes stay closed: they are for other recipients, this home has no key from `conclave sealed key`, or they were altered",
+                );
+            }
+            if !print_aside((opened + "\n").into_bytes()).await? {
                 break;
             }
         }
         Ok(())
     }
+}
+
+fn has_closed_envelope(opened: &str) -> bool {
+    let mut envelopes = 0;
+    let count = &mut |_: &Wrapped| {
+        envelopes += 1;
+        None
+    };
+    open_all(opened, count).is_ok()
+        && envelopes > opened.matches(&format!(r#","{OPENED}":"#)).count()
 }
 
 fn read_values(sender: &mpsc::Sender<serde_json::Result<Box<RawValue>>>) {
