@@ -179,8 +179,11 @@ impl Consumer {
                 ))
             }
             Ok(_) => Ok(()),
-            Err(Gap::Forgotten(last)) if last.number < log.forgotten => {
-                *self = Self::after(None);
+            Err(Gap::Forgotten(id))
+                if id == log.ids[log.forgotten as usize]
+                    && self.last.is_some_and(|it| it.number < id.number) =>
+            {
+                *self = Self::after(random.chance(500).then_some(id));
                 Ok(())
             }
             Err(Gap::Unknown(last)) if !log.has(last) => {

@@ -348,9 +348,10 @@ impl Model {
             return Failure::BadModule.into();
         }
         if self.has_planted_event {
-            let reason = "its events need the prefix beside its own that ends in .events/, which has keys, or overlaps \
-                a seal or an application";
-            return Failure::Refused(reason.to_owned()).into();
+            return Failure::Refused(format!(
+                "its events need the prefix {EVENTS}, which has keys"
+            ))
+            .into();
         }
         self.has_events = true;
         self.deploy((self.versions.codes()[0], true), setup, usage)

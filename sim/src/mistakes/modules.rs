@@ -73,7 +73,12 @@ pub(super) const ALL: &[Mistake] = &[
         &[RESULTS],
         SWITCHING,
     ),
-    mistake("debt-before-switch", "fuel becomes a debt in version 3", &[RESULTS], SWITCHING),
+    mistake(
+        "debt-before-switch",
+        "fuel becomes a debt before version 4",
+        &[RESULTS],
+        &[Shape { changes: Changes::Always, ..PROBED }],
+    ),
     mistake("debt-ends-with-its-block", "no debt of fuel is stored", &[RESULTS], CALM),
     mistake(
         "event-prefix-stays-open",
