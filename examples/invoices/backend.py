@@ -24,7 +24,8 @@ SCHEMA = """
 """
 STATEMENTS = {
     "registered": [
-        "INSERT INTO invoices VALUES (:id, :supplier, :buyer, :amount, :due_ms, :status, NULL, NULL)"
+        "INSERT INTO invoices VALUES (:id, :supplier, :buyer, :amount, :due_ms, :status,"
+        " NULL, NULL)"
     ],
     "accepted": ["UPDATE invoices SET status = 'accepted' WHERE id = :id"],
     "bid": ["INSERT INTO bids VALUES (:id, :by, :json)"],
