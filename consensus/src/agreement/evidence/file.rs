@@ -40,7 +40,7 @@ pub struct EvidenceFile {
 /// What an evidence file proves.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Proven {
-    /// The faulty replica, and the organization that answers for it.
+    /// The replica that signed. Unless the genesis lists its key, its organization is only the voters' word.
     pub culprit: Member,
     /// The fault that is proven.
     pub accusation: Accusation,

@@ -17,14 +17,19 @@
 //! Tendermint signs its proposal, prevote and precommit as the first three kinds, with the round as the view and zeros as
 //! the digest of nil.
 //!
+//! That holds while at most f replicas are faulty. The [`Verdict`] says what remains of it beyond that.
+//!
 //! Of a pair the smaller body stands first, so that one pair has one encoding.
 
 mod fault;
 mod file;
+mod fork;
 #[cfg(test)]
 mod tests;
+mod verdict;
 
 pub use self::file::{EVIDENCE_BYTES_MAX, EvidenceFile, Proven};
+pub use self::verdict::Verdict;
 
 use crate::common::epoch_chain::ChainError;
 use crate::common::message::kind;

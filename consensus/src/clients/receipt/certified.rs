@@ -241,7 +241,7 @@ impl CertifiedReceipt {
     }
 
     /// The header whose signatures prove the block.
-    fn signed(&self) -> &BlockHeader {
+    pub(super) fn signed(&self) -> &BlockHeader {
         if self.is_attested() { &self.receipt.header } else { &self.checkpoint.header }
     }
 

@@ -72,9 +72,9 @@ pub(super) struct Text {
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct AttestationText {
-    replica: ReplicaId,
-    signature: Signature,
+pub(super) struct AttestationText {
+    pub(super) replica: ReplicaId,
+    pub(super) signature: Signature,
 }
 
 #[derive(Serialize, Deserialize)]

@@ -17,13 +17,16 @@
 //! A [`Receipt`] has version 1 or 2. Version 3 rests on a checkpoint: a [`CertifiedReceipt`] also proves the client's
 //! organization, and blocks that their members cannot attest any more; a [`ValueProof`] proves a key's value.
 //! Version 4 is either kind of receipt, with the numbers of its request as strings. [`AnyReceipt`] reads and verifies all of them.
-//! A [`Disclosure`] adds the plaintext of a sealed value to one of them.
+//! A [`Disclosure`] adds the plaintext of a sealed value to one of them, and an [`EndorsedReceipt`] the attestations of further
+//! replicas, for a verifier with a [`Demand`].
 
 mod any;
 pub mod application_words;
 pub mod call_words;
 mod certified;
+mod demand;
 mod disclosure;
+mod endorsed;
 mod error;
 mod facts;
 mod json;
@@ -38,7 +41,9 @@ mod value;
 
 pub use any::AnyReceipt;
 pub use certified::{CertifiedReceipt, HEADERS_MAX, RowKind};
+pub use demand::{Demand, DemandError, SignerCount};
 pub use disclosure::Disclosure;
+pub use endorsed::EndorsedReceipt;
 pub use error::{ProofFault, ReceiptError};
 pub use facts::{Facts, RequestFacts, ValueFacts, fits_client};
 pub use value::ValueProof;
