@@ -10,11 +10,13 @@
 //! digest in the header covers the previous members too ([`membership_change_digest`]). So no change can be left out,
 //! even if enough signers remained members.
 
+use super::own_voters::OwnVoters;
 use crate::common::membership::{Genesis, Member, Membership, membership_change_digest};
 use crate::common::message::{BlockHeader, CheckpointCertificate, CheckpointVote, EpochEnd};
 use crate::common::quorum::{Faults, Quorums};
 use crate::common::types::{Epoch, ReplicaId, Sequence};
 use conclave_crypto::digest::{Digest, digest};
+use conclave_crypto::keys::PublicKey;
 use conclave_crypto::keys::VerifyingKey;
 use conclave_crypto::mistake;
 use conclave_crypto::signature::Signed;
@@ -100,6 +102,7 @@ pub struct MemberKeys {
     digest: Digest,
     keys: BTreeMap<ReplicaId, VerifyingKey>,
     faults: Faults,
+    own: OwnVoters,
 }
 
 impl MemberKeys {
@@ -118,7 +121,7 @@ impl MemberKeys {
             keys.insert(member.id, key);
         }
         let digest = members_digest(&members);
-        Ok(Self { members, digest, keys, faults })
+        Ok(Self { members, digest, keys, faults, own: OwnVoters::default() })
     }
 
     /// The members in id order.
@@ -150,6 +153,12 @@ impl MemberKeys {
     #[must_use]
     pub fn contains(&self, replica: &Member) -> bool {
         self.members.iter().any(|member| (member.id, member.key) == (replica.id, replica.key))
+    }
+
+    /// Those of them whose word the client demands; see [`EpochChain::with_own_replicas`].
+    #[must_use]
+    pub fn own(&self) -> &OwnVoters {
+        &self.own
     }
 
     /// The sizes of their quorums.
@@ -246,6 +255,7 @@ pub struct EpochChain {
     spans: Vec<(Epoch, Arc<MemberKeys>)>,
     links: Vec<EpochLink>,
     newest: Epoch,
+    own_replicas: Vec<PublicKey>,
 }
 
 impl EpochChain {
@@ -272,7 +282,25 @@ impl EpochChain {
 
     /// Starts at the members of epoch 0 that have these keys.
     pub(crate) fn of_keys(cluster: Digest, keys: Arc<MemberKeys>) -> Self {
-        Self { cluster, spans: vec![(Epoch(0), keys)], links: Vec::new(), newest: Epoch(0) }
+        let (spans, links, own_replicas) = (vec![(Epoch(0), keys)], Vec::new(), Vec::new());
+        Self { cluster, spans, links, newest: Epoch(0), own_replicas }
+    }
+
+    /// The chain of a client that accepts a result only if a voter with one of these keys agrees. Every tally takes that demand
+    /// from the [members](MemberKeys::own) that it counts.
+    #[must_use]
+    pub fn with_own_replicas(mut self, keys: Vec<PublicKey>) -> Self {
+        for (_, members) in &mut self.spans {
+            let own = OwnVoters::among(members.members(), &keys);
+            Arc::make_mut(members).own = own;
+        }
+        Self { own_replicas: keys, ..self }
+    }
+
+    /// The keys of [`Self::with_own_replicas`].
+    #[must_use]
+    pub fn own_replicas(&self) -> &[PublicKey] {
+        &self.own_replicas
     }
 
     /// The cluster id.
@@ -346,7 +374,8 @@ impl EpochChain {
             return Ok(false);
         }
         let next = MemberKeys::new(members.clone(), known.faults)?;
-        let next = Arc::new(MemberKeys { digest, ..next });
+        let own = OwnVoters::among(members, &self.own_replicas);
+        let next = Arc::new(MemberKeys { digest, own, ..next });
         self.newest = header.next_epoch;
         self.spans.push((header.next_epoch, next));
         self.links.push(link);

@@ -29,6 +29,7 @@ pub mod limits;
 pub mod membership;
 pub mod message;
 pub mod outcome;
+pub mod own_voters;
 pub mod proven_header;
 pub mod quorum;
 mod request;

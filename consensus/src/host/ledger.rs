@@ -1,9 +1,10 @@
 //! The owner of the ledger: executes decided batches, keeps certificates, installs fetched states and answers reads.
 
+use super::independence::{self, Independence};
 use super::leases::{LeaseNews, LeaseTimers};
 use super::pages::{self, Paging};
 use super::{Offence, ReplicaEvent, TransferTask};
-use crate::agreement::engine::{Checkpointed, Committed, Input};
+use crate::agreement::engine::{Checkpointed, Committed, Input, Verifier};
 use crate::clients::frames::read_batch::{Part, ReadBatch};
 use crate::clients::frames::read_wire::Consistency;
 use crate::clients::server::reads::{Read, Reads};
@@ -12,13 +13,14 @@ use crate::common::message::{CheckpointCertificate, EpochEnd, SignedRequest};
 use crate::common::outcome::Found;
 use crate::common::roster::Roster;
 use crate::common::types::{ClientId, ReadToken, Sequence};
-use crate::common::version::{ClusterVersion, Consent};
+use crate::common::version::Consent;
 use crate::execution::executor::{Executed, Executor};
 use crate::execution::ledger::{CheckpointJob, FillError, Lookup, StateAt, StoredBlock};
 use crate::execution::own_snapshot::OwnSnapshot;
 use crate::execution::staging::{FetchNumber, TransferTarget};
 use crate::execution::state_machine::StateMachine;
 use crate::execution::storage::{Storage, StorageError};
+use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
 use conclave_crypto::{mistake, reached};
 use std::collections::VecDeque;
@@ -188,15 +190,29 @@ pub struct LedgerHost<S, M, C> {
     /// Whether decided batches are dropped, after [`LedgerNews::Halted`].
     halted: bool,
     lease_timers: LeaseTimers,
+    independence: Option<Independence>,
 }
 
 impl<S: Storage, M: StateMachine, C> LedgerHost<S, M, C> {
     /// Owns this ledger and answers these reads.
     #[must_use]
     pub fn new(executor: Executor<S, M>, reads: Arc<Reads<C>>) -> Self {
-        let (outputs, blocks) = (VecDeque::new(), VecDeque::new());
-        let lease_timers = LeaseTimers::default();
-        Self { executor, reads, outputs, blocks, sought: Sequence(0), halted: false, lease_timers }
+        Self {
+            executor,
+            reads,
+            outputs: VecDeque::new(),
+            blocks: VecDeque::new(),
+            sought: Sequence(0),
+            halted: false,
+            lease_timers: LeaseTimers::default(),
+            independence: None,
+        }
+    }
+
+    /// Makes this an independent replica. It checks each request with the engine's `verifier` before it executes it, takes no
+    /// state from its peers, and halts where a stable checkpoint differs from its own.
+    pub fn make_independent(&mut self, verifier: Arc<Verifier>, cluster: Digest) {
+        self.independence = Some(Independence { verifier, cluster });
     }
 
     /// Read access to the executor.
@@ -223,11 +239,22 @@ impl<S: Storage, M: StateMachine, C> LedgerHost<S, M, C> {
                 }
                 self.tell(LedgerNews::Checkpointed(done));
             }
+            LedgerTask::Diverged(certificate)
+                if self.independence.is_some() && !mistake!("independent-sets-aside") =>
+            {
+                reached!("an independent replica halts at another ledger");
+                self.halt(independence::difference(&certificate));
+            }
             LedgerTask::Diverged(certificate) => {
                 self.executor.set_aside(&certificate)?;
                 self.fetch(certificate.checkpoint.height)?;
             }
             LedgerTask::Disputed(dispute) => self.executor.store_dispute(*dispute)?,
+            LedgerTask::Fetch(_)
+                if self.independence.is_some() && !mistake!("independent-fetches-state") =>
+            {
+                self.refuse_fetch();
+            }
             LedgerTask::Fetch(least) => self.fetch(least)?,
             LedgerTask::Unserved(number) => {
                 if let Some(held) = self.executor.give_up_fetch(number) {
@@ -267,9 +294,11 @@ impl<S: Storage, M: StateMachine, C> LedgerHost<S, M, C> {
                 continue;
             }
             if self.executor.is_of_another_epoch(&committed) {
-                self.halt(&committed);
+                self.halt_at_epoch(&committed);
+            } else if let Some(reason) = self.forgery_in(&committed) {
+                self.halt(reason);
             } else if let Some(version) = self.executor.unconsented_switch(&committed.batch) {
-                self.halt_at_switch(version);
+                self.halt(version.lacks_consent());
             } else if let Some(executed) = self.executor.execute(committed)? {
                 if let Some(roster) = self.executor.changed_roster() {
                     self.tell(LedgerNews::Roster(Arc::new(roster)));
@@ -280,9 +309,7 @@ impl<S: Storage, M: StateMachine, C> LedgerHost<S, M, C> {
                 self.tell_of_leases(news);
                 self.outputs.extend(job.map(LedgerOutput::Checkpoint));
             } else if let Some(version) = self.executor.lacking() {
-                let reason = self.executor.why_lacking(version, self.executor.height().next());
-                self.halted = true;
-                self.tell(LedgerNews::Halted(reason));
+                self.halt(self.executor.why_lacking(version, self.executor.height().next()));
             }
         }
     }
@@ -291,25 +318,39 @@ impl<S: Storage, M: StateMachine, C> LedgerHost<S, M, C> {
     /// installs a state of a version without its operator's consent.
     fn store_epoch_ends(&mut self, ends: &[EpochEnd]) -> Result<(), StorageError> {
         match ends.iter().find_map(|end| self.executor.unconsented_end(end)) {
-            Some(version) => self.halt_at_switch(version),
+            Some(version) => self.halt(version.lacks_consent()),
             None if self.halted => {}
             None => self.executor.store_epoch_ends(ends)?,
         }
         Ok(())
     }
 
-    fn halt_at_switch(&mut self, version: ClusterVersion) {
+    fn halt(&mut self, reason: String) {
         self.halted = true;
-        self.tell(LedgerNews::Halted(version.lacks_consent()));
+        self.tell(LedgerNews::Halted(reason));
+    }
+
+    /// The reason why an independent replica does not execute this batch, if it is the next one.
+    fn forgery_in(&self, committed: &Committed) -> Option<String> {
+        let is_next = committed.sequence == self.executor.height().next();
+        self.independence.as_ref().filter(|_| is_next)?.forgery_in(committed)
+    }
+
+    /// Lets the engine of an independent replica go on with blocks, as if no peer served a state.
+    fn refuse_fetch(&mut self) {
+        if self.executor.diverged().is_some() {
+            return self.halt(independence::AWAITS_STATE.to_owned());
+        }
+        reached!("an independent replica fetches blocks in place of a state");
+        self.tell(LedgerNews::Unserved);
     }
 
     /// Stops at a batch of an epoch that no executed block began: a quorum has certified an invented end of an epoch.
-    fn halt(&mut self, Committed { sequence, epoch, .. }: &Committed) {
-        self.halted = true;
-        self.tell(LedgerNews::Halted(format!(
+    fn halt_at_epoch(&mut self, Committed { sequence, epoch, .. }: &Committed) {
+        self.halt(format!(
             "block {sequence} was decided in epoch {epoch}, which does not follow from this ledger: either the ledger is \
              damaged (`conclave-node ledger verify` tells), or more than f replicas are faulty"
-        )));
+        ));
     }
 
     fn tell(&mut self, news: LedgerNews) {

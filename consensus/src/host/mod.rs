@@ -22,6 +22,7 @@ mod background;
 mod evidence;
 mod feeds;
 mod filling;
+mod independence;
 mod ingress;
 mod leases;
 mod ledger;

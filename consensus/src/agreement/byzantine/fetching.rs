@@ -228,7 +228,9 @@ impl<E: Hooks> Core<E> {
         if epoch != core.epoch_of(sequence) || epoch == core.epoch() && void {
             return core.reject(from, Reject::Window);
         }
-        if let Some(reason) = engine.rollback_in_commits(&decided.certificate) {
+        if !core.has_other_key()
+            && let Some(reason) = engine.rollback_in_commits(&decided.certificate)
+        {
             return engine.core_mut().roll_back(reason);
         }
         let is_kept = engine.on_decided(decided);

@@ -63,6 +63,10 @@ impl<E: Hooks> Core<E> {
 
     /// Reports that the journal is proven to be an old copy. This replica signs nothing from here on.
     pub(crate) fn roll_back(&mut self, reason: String) {
+        // A quorum could invent a key for this replica, sign with it, and so make it discard its votes.
+        if self.has_other_key() {
+            return;
+        }
         reached!("the journal is proven rolled back");
         if !self.rolled_back {
             self.rolled_back = true;

@@ -49,6 +49,11 @@ impl<E: Hooks> Core<E> {
         self.seats.own == Seat::Voting
     }
 
+    /// Whether the epoch in force lists this replica's id with another key.
+    pub(super) fn has_other_key(&self) -> bool {
+        self.seats.own == Seat::OtherKey
+    }
+
     /// Finds this replica's seat in the epoch in force.
     pub(super) fn take_seat(&mut self) {
         let is_own =

@@ -2,8 +2,11 @@
 //!
 //! A change of the seals succeeds only once a quorum has announced it, and a client trusts its list only while a quorum announces
 //! that. Any two quorums share a correct replica. So a client that connects after a change cannot miss it, whoever lies or lags.
+//! Each quorum has to include one of the client's own replicas, if it has any.
 
+use crate::common::own_voters::OwnVoters;
 use crate::common::quorum::Quorums;
+use crate::common::types::ReplicaId;
 use crate::common::types::Sequence;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::mistake;
@@ -13,9 +16,10 @@ use conclave_crypto::mistake;
 pub struct AnnouncedSeals {
     pub(super) sizes: Quorums,
     /// The height of the last change and the digest, of each voter that has announced its list.
-    pub(super) lists: Vec<(Sequence, Digest)>,
+    pub(super) lists: Vec<(ReplicaId, Sequence, Digest)>,
     /// The voters that may still do so.
-    pub(super) awaited: usize,
+    pub(super) awaited: Vec<ReplicaId>,
+    pub(super) own: OwnVoters,
 }
 
 impl AnnouncedSeals {
@@ -27,13 +31,14 @@ impl AnnouncedSeals {
         } else {
             self.sizes.quorum()
         };
-        self.sharing(list) >= needed && !self.overtake(list)
+        self.suffice(self.sharing(list), needed) && !self.overtake(list)
     }
 
     /// Whether further announcements may still confirm this list.
     #[must_use]
     pub fn may_confirm(&self, list: (Sequence, Digest)) -> bool {
-        self.sharing(list) + self.awaited >= self.sizes.quorum() && !self.overtake(list)
+        let possible = self.sharing(list).chain(self.awaited.iter().copied());
+        self.suffice(possible, self.sizes.quorum()) && !self.overtake(list)
     }
 
     /// Whether no client that connects from now on can miss the change at this height.
@@ -44,7 +49,8 @@ impl AnnouncedSeals {
         } else {
             self.sizes.quorum()
         };
-        self.lists.iter().filter(|(changed, _)| *changed >= height).count() >= needed
+        let knowing = self.lists.iter().filter(|(_, changed, _)| *changed >= height);
+        self.suffice(knowing.map(|(voter, ..)| *voter), needed)
     }
 
     /// Whether a quorum has announced any lists.
@@ -53,13 +59,49 @@ impl AnnouncedSeals {
         self.lists.len() >= self.sizes.quorum()
     }
 
-    fn sharing(&self, (_, digest): (Sequence, Digest)) -> usize {
-        self.lists.iter().filter(|(_, announced)| *announced == digest).count()
+    fn suffice(&self, voters: impl Iterator<Item = ReplicaId> + Clone, needed: usize) -> bool {
+        voters.clone().count() >= needed && self.own.are_met_by(voters)
+    }
+
+    fn sharing(&self, (_, digest): (Sequence, Digest)) -> impl Iterator<Item = ReplicaId> + Clone {
+        self.lists
+            .iter()
+            .filter(move |(.., announced)| *announced == digest)
+            .map(|(voter, ..)| *voter)
     }
 
     /// Whether a correct voter knows of a later change. Where replicas do not lie one is enough, which also outweighs a
     /// replica whose ledger was restored.
     fn overtake(&self, (changed, _): (Sequence, Digest)) -> bool {
-        self.lists.iter().filter(|(later, _)| *later > changed).count() >= self.sizes.f_plus_one()
+        self.lists.iter().filter(|(_, later, _)| *later > changed).count()
+            >= self.sizes.f_plus_one()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::common::proven_header::fixture::member;
+    use crate::common::quorum::Faults;
+
+    #[test]
+    fn a_quorum_cannot_hide_a_seal_that_the_own_replica_announces() {
+        let (none, sealed) =
+            ((Sequence(0), Digest::ZERO), (Sequence(9), Digest::from_bytes([1; 32])));
+        let of = |id, (changed, digest)| (ReplicaId(id), changed, digest);
+        let mut announced = AnnouncedSeals {
+            sizes: Faults::Byzantine.of(4),
+            lists: vec![of(0, none), of(1, none), of(2, none)],
+            awaited: vec![ReplicaId(3)],
+            own: OwnVoters::default(),
+        };
+        assert!(announced.confirm(none));
+        announced.own = OwnVoters::among(&[member(3)], &[member(3).key]);
+        assert!(!announced.confirm(none) && announced.may_confirm(none));
+        announced.awaited.clear();
+        announced.lists.push(of(3, sealed));
+        assert!(!announced.may_confirm(none));
+        announced.lists[3] = of(3, none);
+        assert!(announced.confirm(none));
     }
 }

@@ -103,7 +103,7 @@ impl HeaderClaims {
     }
 
     /// The most certain header, and of equally certain ones the first. A header that does not fit the proven changes of
-    /// members is not even reported.
+    /// members, or that lacks the word of an own replica, is not even reported.
     #[must_use]
     pub fn best(&self) -> Option<MarkedHeader> {
         let (claim, signers) = self.best_claim()?;
@@ -120,7 +120,10 @@ impl HeaderClaims {
 
     fn best_claim(&self) -> Option<(&Claim, &Signers)> {
         let fitting = self.claims.iter().filter_map(|it| Some((it, it.signers.as_ref()?)));
-        fitting.rev().max_by_key(|(_, signers)| mark_of(signers))
+        fitting
+            .filter(|(_, signers)| signers.has_own_word())
+            .rev()
+            .max_by_key(|(_, signers)| mark_of(signers))
     }
 }
 

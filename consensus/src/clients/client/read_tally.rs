@@ -2,6 +2,7 @@
 
 use crate::clients::frames::read_batch::ReadResult;
 use crate::common::outcome::State;
+use crate::common::own_voters::OwnVoters;
 use crate::common::types::{ReplicaId, Sequence, Timestamp};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::mistake;
@@ -72,10 +73,28 @@ impl<C> Tally<C> {
         self.0.iter().map(|vote| &vote.claim)
     }
 
-    /// The digest of a result that `needed` voters have found, of those whose claims count.
-    pub(super) fn agreed(&self, needed: usize, counts: impl Fn(&C) -> bool) -> Option<Digest> {
-        let digests = || self.0.iter().filter(|it| counts(&it.claim)).filter_map(|it| it.digest);
-        digests().find(|digest| digests().filter(|other| other == digest).count() >= needed)
+    /// The claims of the client's own replicas.
+    pub(super) fn own_claims(&self, own: &OwnVoters) -> impl Iterator<Item = &C> + Clone {
+        self.0.iter().filter(|vote| own.contains(vote.voter)).map(|vote| &vote.claim)
+    }
+
+    /// Whether an own replica has replied, if the client demands that.
+    pub(super) fn has_own(&self, own: &OwnVoters) -> bool {
+        own.are_met_by(self.0.iter().map(|vote| vote.voter))
+    }
+
+    /// The digest of a result that `needed` voters have found, an `own` one among them. Only those whose claims count are counted.
+    pub(super) fn agreed(
+        &self,
+        needed: usize,
+        own: &OwnVoters,
+        counts: impl Fn(&C) -> bool,
+    ) -> Option<Digest> {
+        let voters = |digest| self.equal(digest).filter(|it| counts(&it.claim)).map(|it| it.voter);
+        self.0.iter().filter(|it| counts(&it.claim)).filter_map(|it| it.digest).find(|digest| {
+            voters(*digest).count() >= needed
+                && (own.are_met_by(voters(*digest)) || mistake!("read-without-own-replica"))
+        })
     }
 
     /// The result with this digest, if a voter has sent it whole.
@@ -100,12 +119,21 @@ impl Tally<Position> {
     /// named.
     ///
     /// `f` of these voters may lie, so the state has the greatest height and the greatest time that f+1 of them have
-    /// reached. A liar can make a result look older than it is, but never newer.
-    pub(super) fn take_agreed(&mut self, needed: usize, f: usize) -> Option<(State, Sequence)> {
-        let digest = self.agreed(needed, |_| true)?;
+    /// reached. A liar can make a result look older than it is, but never newer. Nor is it newer than at an `own` replica.
+    pub(super) fn take_agreed(
+        &mut self,
+        needed: usize,
+        f: usize,
+        own: &OwnVoters,
+    ) -> Option<(State, Sequence)> {
+        let digest = self.agreed(needed, own, |_| true)?;
         let positions = || self.equal(digest).map(|vote| vote.claim);
-        let height = nth_highest(positions().map(|(height, _)| height), f)?;
-        let timestamp = nth_highest(positions().map(|(_, timestamp)| timestamp), f)?;
+        let mut height = nth_highest(positions().map(|(height, _)| height), f)?;
+        let mut timestamp = nth_highest(positions().map(|(_, timestamp)| timestamp), f)?;
+        let of_own = self.equal(digest).filter(|vote| own.contains(vote.voter));
+        if let Some(reached) = of_own.map(|vote| vote.claim).max() {
+            (height, timestamp) = (height.min(reached.0), timestamp.min(reached.1));
+        }
         let ceiling = positions().map(|(height, _)| height).max()?;
         let mut equal = self.0.iter_mut().filter(|vote| vote.digest == Some(digest));
         let answer = equal.find_map(|vote| vote.whole.take())?;
@@ -131,7 +159,7 @@ mod tests {
                 ((Sequence(height), Timestamp(time)), ReadResult::Whole(vec![result]));
             tally.add(Vote::new(ReplicaId(voter), position, Some(result)));
         }
-        let (state, _) = tally.take_agreed(2, 1)?;
+        let (state, _) = tally.take_agreed(2, 1, &OwnVoters::default())?;
         Some((state.answer[0], state.height.0, state.timestamp.0))
     }
 

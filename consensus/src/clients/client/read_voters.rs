@@ -18,7 +18,7 @@ pub enum Reach {
 /// The voters that one reader asks, with the tokens of its questions and the times by which it waits for replies.
 pub(crate) struct ReadVoters {
     members: Arc<MemberKeys>,
-    /// In the order in which they are preferred.
+    /// In the order in which they are preferred, the client's own ones first.
     voters: Vec<(ReplicaId, Reach)>,
     next_token: u64,
     /// All waits follow from this.
@@ -37,6 +37,7 @@ impl ReadVoters {
     ) -> Self {
         let mut voters = connecting(&members);
         voters.rotate_left(spread % members.members().len());
+        voters.sort_by_key(|(id, _)| !members.own().contains(*id));
         Self { members, voters, next_token: first_token, view_change_timeout_ms, transfer_ms: 0 }
     }
 
@@ -47,6 +48,7 @@ impl ReadVoters {
     /// Takes other voters, none of which is connected yet.
     pub(crate) fn set_members(&mut self, members: Arc<MemberKeys>) {
         (self.voters, self.members) = (connecting(&members), members);
+        self.prefer(|_| true);
     }
 
     /// Notes the state of the connection to a voter, and returns the one before; `None` for any other replica.
@@ -65,9 +67,15 @@ impl ReadVoters {
         self.voters.iter().filter(|(_, reach)| *reach != Reach::Unavailable).map(|(id, _)| *id)
     }
 
+    /// Whether reads had better wait, because the first attempt to connect to an own replica has not ended.
+    pub(crate) fn awaits_own(&self) -> bool {
+        let own = self.members.own();
+        !own.are_met_by(self.ready()) && own.are_met_by(self.available())
+    }
+
     /// Moves these voters ahead of the others.
     pub(crate) fn prefer(&mut self, is_preferred: impl Fn(ReplicaId) -> bool) {
-        self.voters.sort_by_key(|(id, _)| !is_preferred(*id));
+        self.voters.sort_by_key(|(id, _)| (!self.members.own().contains(*id), !is_preferred(*id)));
     }
 
     /// Reserves so many tokens in a row, and returns the first.

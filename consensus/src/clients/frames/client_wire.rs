@@ -190,6 +190,8 @@ pub struct StatusDetails {
     pub unfinished_recovery: Option<Digest>,
     /// The length of a key in its ledger that is longer than `key_bytes_max`, if it has found one.
     pub long_key_bytes: Option<u64>,
+    /// Whether it holds only what it has computed itself, and so takes no state from its peers.
+    pub independent: bool,
 }
 
 /// One frame's way to a peer.

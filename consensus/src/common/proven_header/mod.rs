@@ -9,6 +9,8 @@
 //! | a certificate | CHECKPOINTs of a quorum of those members | the same, and also of the state after the block |
 //! | confirmations | the word of f+1 of the newest voters, on their connections | only the client that heard them |
 //!
+//! A client with [own replicas](crate::common::own_voters) also needs the word of one of them beside attestations and confirmations.
+//!
 //! A proven header in turn proves its ancestors, by the hashes in their children or by the anchors in its state.
 //!
 //! Former members keep their keys, and f+1 of a small set may be fewer than f+1 of today's voters. The proven changes
@@ -39,7 +41,7 @@ pub struct ProvenHeader {
 
 /// The tally of the replicas that vouch for one header.
 ///
-/// Memory: the header, at most f+1 signatures, and an id for each voter.
+/// Memory: the header, at most f+1 signatures beside those of own replicas, and an id for each voter.
 #[derive(Clone, Debug)]
 pub struct Signers {
     header: BlockHeader,
@@ -197,7 +199,7 @@ impl Signers {
         replica: ReplicaId,
         signature: Signature,
     ) -> Result<(), AttestationError> {
-        if !self.is_attested()
+        if self.wants_attestation(replica)
             && !self.attestations.contains_key(&replica)
             && !mistake!("client-ignores-signatures")
         {
@@ -209,7 +211,7 @@ impl Signers {
 
     /// Counts the attestation of a member that its connection identifies, by the key that it had in the block's epoch.
     pub(crate) fn attest_unchecked(&mut self, replica: ReplicaId, signature: Signature) {
-        if !self.is_attested() && self.members.key(replica).is_some() {
+        if self.wants_attestation(replica) && self.members.key(replica).is_some() {
             self.attestations.entry(replica).or_insert(signature);
         }
     }
@@ -217,14 +219,18 @@ impl Signers {
     /// The proven header, once f+1 members have attested it.
     #[must_use]
     pub fn attested(&self) -> Option<ProvenHeader> {
-        self.is_attested().then(|| self.proven())
+        (self.is_attested() && self.has_own_word()).then(|| self.proven())
     }
 
-    /// Exactly f+1 attestations in id order, or none while there are fewer.
+    /// Exactly f+1 attestations in id order, or none while there are fewer. Those of own replicas are preferred.
     #[must_use]
     pub fn attestations(&self) -> Vec<(ReplicaId, Signature)> {
         let all = self.attestations.iter().map(|(replica, signature)| (*replica, *signature));
-        all.filter(|_| self.is_attested()).collect()
+        let mut chosen = Vec::from_iter(all.filter(|_| self.is_attested()));
+        chosen.sort_by_key(|(replica, _)| !self.members.own().contains(*replica));
+        chosen.truncate(self.members.sizes().f_plus_one());
+        chosen.sort_by_key(|(replica, _)| *replica);
+        chosen
     }
 
     /// Counts the word of a replica that its connection identifies by its newest key, if it is a voter.
@@ -236,7 +242,18 @@ impl Signers {
 
     /// The proven header, once f+1 of the newest voters have confirmed it.
     pub(crate) fn confirmed(&self) -> Option<ProvenHeader> {
-        (self.confirmations.len() >= self.voters.sizes().f_plus_one()).then(|| self.proven())
+        (self.has_enough_confirmations() && self.has_own_word()).then(|| self.proven())
+    }
+
+    /// Whether f+1 of the newest voters have confirmed the header, own replicas or not.
+    pub(crate) fn has_enough_confirmations(&self) -> bool {
+        self.confirmations.len() >= self.voters.sizes().f_plus_one()
+    }
+
+    /// Whether one of the client's own replicas has confirmed the header, if the client demands that.
+    pub(crate) fn has_own_word(&self) -> bool {
+        self.voters.own().are_met_by(self.confirmations.iter().copied())
+            || mistake!("result-without-own-replica")
     }
 
     /// Whether this replica's connection, which has its newest key, identifies it as a member of the block's epoch.
@@ -288,7 +305,16 @@ impl Signers {
         self.attestations.len() + usize::from(mistake!("client-believes-f")) >= needed
     }
 
-    fn verify(&self, replica: ReplicaId, signature: &Signature) -> Result<(), AttestationError> {
+    fn wants_attestation(&self, replica: ReplicaId) -> bool {
+        !self.is_attested() || self.members.own().contains(replica)
+    }
+
+    /// Checks a member's attestation of the header.
+    pub(crate) fn verify(
+        &self,
+        replica: ReplicaId,
+        signature: &Signature,
+    ) -> Result<(), AttestationError> {
         let key = self.members.key(replica).ok_or(AttestationError::Stranger(replica))?;
         let BlockHeader { cluster, epoch, height, .. } = &self.header;
         let value = Attestation { epoch: *epoch, height: *height, header: self.hash, replica };

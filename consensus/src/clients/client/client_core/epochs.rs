@@ -118,6 +118,7 @@ impl<C: Callers> ClientCore<C> {
         }
         self.update_readers(now_ms);
         let serving = self.replicas.iter().filter(|(_, it)| it.has(Feature::Coordination));
+        self.watches.set_own_voters(self.members.own().clone());
         self.watches.set_replicas(Replicas {
             members: Some(self.epochs.chain().members().digest()),
             count: self.replicas.len(),

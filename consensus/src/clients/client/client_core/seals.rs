@@ -11,20 +11,20 @@ impl<C: Callers> ClientCore<C> {
     /// The announcements that count now. An observer's do not, so its client always reads the list.
     #[must_use]
     pub fn announced_seals(&self) -> AnnouncedSeals {
-        let mut announced =
-            AnnouncedSeals { sizes: self.members.sizes(), lists: Vec::new(), awaited: 0 };
-        for replica in self.replicas.values().filter(|_| !self.observes) {
+        let (sizes, own) = (self.members.sizes(), self.members.own().clone());
+        let mut announced = AnnouncedSeals { sizes, lists: Vec::new(), awaited: Vec::new(), own };
+        for (id, replica) in self.replicas.iter().filter(|_| !self.observes) {
             match (replica.version(), replica.seals()) {
                 // A replica of an earlier release cannot take part in a cluster that has seals.
                 (Some(version), _) if !version.supports(Capability::Seals) => {
-                    announced.lists.push((Sequence(0), Seals::default().digest()));
+                    announced.lists.push((*id, Sequence(0), Seals::default().digest()));
                 }
                 // A quorum of other voters need not share a replica with the one that has announced a change.
                 (_, Some(it)) if it.members == self.members.digest() => {
-                    announced.lists.push((it.changed, it.seals));
+                    announced.lists.push((*id, it.changed, it.seals));
                 }
-                (Some(_), _) => announced.awaited += 1,
-                (None, _) => announced.awaited += usize::from(!replica.was_tried),
+                (Some(_), _) => announced.awaited.push(*id),
+                (None, _) => announced.awaited.extend((!replica.was_tried).then_some(*id)),
             }
         }
         announced

@@ -43,12 +43,17 @@ impl ClientSession {
             Ok(Counted::Proven(block)) => (block, true),
             Ok(Counted::Unsigned(block)) => (block, false),
             Ok(Counted::Unproven) => return self.listening.helped(from),
+            Ok(Counted::LacksOwn) => {
+                self.awaits_own_replica = true;
+                return self.listening.helped(from);
+            }
             Err(_) if header.epoch > self.chain().newest() => {
                 self.ends_wanted = true;
                 return;
             }
             Err(_) => return self.misbehaved(from, Misbehaviour::Attestation),
         };
+        self.awaits_own_replica = false;
         self.listening.helped(from);
         for entry in results {
             if let Some(number) = self.by_digest.get(&entry.request).copied()

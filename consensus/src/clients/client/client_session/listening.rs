@@ -5,7 +5,7 @@
 //! answer, and sends [`ClientFrame::Detach`] to those whose answers it needed least. It has all replicas answer again
 //! as soon as something goes wrong: a request has to be resent, or the connection to a replica that answers ends. A
 //! wrong choice costs time, never safety. (The paper's clients name one replica that sends the whole result, OSDI'99
-//! §5.1, and ask all replicas if that fails.) Where replicas do not lie, one answer is enough, and only the leader
+//! §5.1, and ask all replicas if that fails.) The client's own replicas always answer. Where replicas do not lie, one answer is enough, and only the leader
 //! answers.
 
 use super::{ClientSession, Destination};
@@ -80,7 +80,9 @@ impl ClientSession {
         };
         let members = self.chain().members();
         let enough = 2 * members.sizes().f_plus_one() - 1;
-        let mut least = self.listening.least(members.members().iter().map(|it| it.id), primary);
+        let others =
+            members.members().iter().map(|it| it.id).filter(|id| !members.own().contains(*id));
+        let mut least = self.listening.least(others, primary);
         least.truncate(members.members().len().saturating_sub(enough));
         reached!("a client listens to 2f+1 replicas");
         for replica in &least {

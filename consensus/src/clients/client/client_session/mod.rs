@@ -127,6 +127,7 @@ pub struct ClientSession {
     primary: PrimaryGuess,
     listening: AnswerSelection,
     tally: Tally,
+    awaits_own_replica: bool,
     state: SessionState,
     nonce: [u8; 16],
     phase: Phase,
@@ -205,6 +206,7 @@ impl ClientSession {
             config,
             epochs,
             tally: Tally::default(),
+            awaits_own_replica: false,
             state,
             nonce,
             phase: Phase::Failed,
@@ -246,6 +248,12 @@ impl ClientSession {
     #[must_use]
     pub fn outstanding(&self) -> usize {
         self.outstanding
+    }
+
+    /// Whether f+1 replicas have agreed on a result since the last proven one, without any of the client's own.
+    #[must_use]
+    pub fn awaits_own_replica(&self) -> bool {
+        self.awaits_own_replica
     }
 
     /// The bytes of the oldest request without an answer. If no replica accepts it any more because a limit has fallen,

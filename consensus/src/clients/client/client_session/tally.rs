@@ -32,6 +32,8 @@ impl ProvenBlock {
 pub(super) enum Counted {
     /// Too few replicas vouch for it.
     Unproven,
+    /// Enough replicas vouch for it, but none of the client's own.
+    LacksOwn,
     /// The block is true, but the signatures for its receipts are missing and may still come.
     Unsigned(Arc<ProvenBlock>),
     /// Nothing more can be expected.
@@ -87,10 +89,12 @@ impl Tally {
             return Ok(Counted::Proven(self.keep(hash, ProvenBlock::new(&proven, &signers))));
         }
         let unsigned = signers.confirmed().map(|proven| ProvenBlock::new(&proven, &signers));
+        let lacks_own = signers.has_enough_confirmations() && !signers.has_own_word();
+        let unproven = if lacks_own { Counted::LacksOwn } else { Counted::Unproven };
         if signers.counts(replica) {
             self.blocks.insert(hash, Block::Gathering(Box::new(signers)));
         }
-        Ok(unsigned.map_or(Counted::Unproven, Counted::Unsigned))
+        Ok(unsigned.map_or(unproven, Counted::Unsigned))
     }
 
     /// Keeps a proven block, and forgets the oldest one if there are too many.

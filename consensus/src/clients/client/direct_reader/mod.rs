@@ -375,7 +375,7 @@ impl<T> DirectReader<T> {
         let needed = self.needed();
         let f = if mistake!("stale-read-height-of-one-replica") { 0 } else { needed - 1 };
         let Some(read) = self.reads.get_mut(&token) else { return };
-        if let Some((state, _)) = read.tally.take_agreed(needed, f) {
+        if let Some((state, _)) = read.tally.take_agreed(needed, f, self.voters.members().own()) {
             reached!("f+1 voters agree on a stale read");
             self.succeed(token, state, now_ms);
         } else if !read.awaits_replies() {

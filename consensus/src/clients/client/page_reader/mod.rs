@@ -7,6 +7,9 @@
 //!   began. It counts only once f+1 voters have reached it, because a liar may name any tip.
 //! - A page is accepted if f+1 voters found it at one revision, which for a current read must not be below the barrier.
 //!
+//! A client's [own replica](crate::common::own_voters) has to be among those f+1. The barrier is then at least its tip, so no
+//! collusion can make a read miss what that replica has executed.
+//!
 //! One round is enough if the store is quiet, or if the query names one key that exists and has not just changed.
 //! Otherwise a second round asks for the barrier's revision. A replica cannot be made to wait for a revision, which may
 //! be a liar's invention. It need not be: if a correct voter has executed a block, f+1 correct ones have prepared it,
@@ -26,6 +29,7 @@ use crate::clients::frames::page_wire::{Page, PageBatch, PageQuery, PageReply, Q
 use crate::clients::frames::read_wire::{Answer, Consistency, Question};
 use crate::common::epoch_chain::MemberKeys;
 use crate::common::outcome::Found;
+use crate::common::own_voters::OwnVoters;
 use crate::common::types::ReplicaId;
 use crate::execution::kv::call::{CallError, Revision};
 use conclave_crypto::mistake;
@@ -82,7 +86,7 @@ pub fn trust(
     freshness: Freshness,
     mut reply: PageReply,
 ) -> Option<Result<Paged, CallError>> {
-    let mut proof = PageProof::new(query, freshness, (1, 1));
+    let mut proof = PageProof::new(query, freshness, (1, 1), OwnVoters::default());
     proof.add(ReplicaId(0), reply.tip, reply.results.pop()?.1);
     proof.outcome().or_else(|| proof.refusal().map(Err))
 }
@@ -171,7 +175,8 @@ impl<T> PageReader<T> {
         self.slow.clear();
         let sizes = self.sizes();
         for read in self.reads.values_mut() {
-            read.proof = PageProof::new(read.proof.query.clone(), read.proof.freshness, sizes);
+            let PageProof { query, freshness, .. } = &read.proof;
+            read.proof = PageProof::new(query.clone(), *freshness, sizes, members.own().clone());
             (read.rounds, read.stage) = (0, Stage::Gathered);
         }
         self.gathered = self.reads.keys().copied().collect();
@@ -186,7 +191,8 @@ impl<T> PageReader<T> {
 
     /// Takes a query, which leaves with the next [`Self::flush`]. It ends at `latest_ms` at the latest.
     pub fn read(&mut self, caller: T, query: PageQuery, freshness: Freshness, latest_ms: u64) {
-        let proof = PageProof::new(query, freshness, self.sizes());
+        let proof =
+            PageProof::new(query, freshness, self.sizes(), self.voters.members().own().clone());
         let read = Read { caller, proof, latest_ms, rounds: 0, stage: Stage::Gathered };
         self.reads.insert(self.next_number, read);
         self.gathered.push(self.next_number);
@@ -196,7 +202,7 @@ impl<T> PageReader<T> {
     /// Sends the queries that have gathered, as soon as enough voters are connected. A query never joins a question
     /// that has left, whose barrier may lack a write that its caller has seen.
     pub fn flush(&mut self, now_ms: u64) {
-        if self.gathered.is_empty() {
+        if self.gathered.is_empty() || self.voters.awaits_own() {
             return;
         }
         let (ready, available) = (self.voters.ready().count(), self.voters.available().count());
@@ -377,13 +383,14 @@ impl<T> PageReader<T> {
         }
         let Stage::Asked(round) = &mut read.stage else { return };
         let is_slow = |id: &ReplicaId| self.slow.contains(id);
+        let own = self.voters.members().own();
+        let has_enough = round.replies >= quorum
+            && own.are_met_by(own.ids().iter().copied().filter(|id| !round.awaited.contains(id)));
         if round.awaited.contains(&round.source) && read.proof.lacks_only_content() {
             round.grace_until_ms = None;
-        } else if round.awaited.is_empty()
-            || (round.replies >= quorum && round.awaited.iter().all(is_slow))
-        {
+        } else if round.awaited.is_empty() || (has_enough && round.awaited.iter().all(is_slow)) {
             self.end_round(number, now_ms);
-        } else if round.replies >= quorum {
+        } else if has_enough {
             // The others get as long as these took.
             let wait_ms = now_ms.saturating_sub(round.asked_ms) + pause_ms;
             round.grace_until_ms.get_or_insert(now_ms + wait_ms);

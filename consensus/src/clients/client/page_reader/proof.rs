@@ -3,6 +3,7 @@
 use super::{Freshness, Paged};
 use crate::clients::client::read_tally::{Tally, Vote};
 use crate::clients::frames::page_wire::{PageQuery, PageResult, Tip};
+use crate::common::own_voters::OwnVoters;
 use crate::common::types::ReplicaId;
 use crate::common::wire::{self, FRAME_BYTES_MAX};
 use crate::execution::kv::call::{CallError, Revision};
@@ -17,6 +18,7 @@ pub(super) struct PageProof {
     /// The number of voters that include a correct one.
     f_plus_one: usize,
     quorum: usize,
+    own: OwnVoters,
     tally: Tally<Claim>,
 }
 
@@ -43,8 +45,9 @@ impl PageProof {
         query: PageQuery,
         freshness: Freshness,
         (f_plus_one, quorum): (usize, usize),
+        own: OwnVoters,
     ) -> Self {
-        Self { query, freshness, f_plus_one, quorum, tally: Tally::default() }
+        Self { query, freshness, f_plus_one, quorum, own, tally: Tally::default() }
     }
 
     /// Adds a voter's result, in place of its earlier one.
@@ -96,8 +99,11 @@ impl PageProof {
             return Some(CallError::FutureRevision { current });
         }
         // Once all correct voters have replied, either f+1 lack the changes or f+1 prove the page.
-        let lacking = self.tally.claims().filter(|claim| claim.coverage == Coverage::Dropped);
-        let is_lost = lacking.count() >= self.f_plus_one && !self.lacks_only_content();
+        let lacks = |claim: &&Claim| claim.coverage == Coverage::Dropped;
+        let own_lack =
+            self.own.are_demanded() && self.tally.own_claims(&self.own).all(|it| lacks(&it));
+        let is_lost = (self.tally.claims().filter(lacks).count() >= self.f_plus_one || own_lack)
+            && !self.lacks_only_content();
         is_lost.then(|| CallError::Compacted { oldest: current.max(revision.next()) })
     }
 
@@ -148,13 +154,26 @@ impl PageProof {
             tips.sort_by_key(|tip| tip.height);
             return tips.get(place - 1).copied();
         }
-        Tip::nth_lowest(tips, place - 1).filter(|_| self.has_quorum())
+        let barrier = Tip::nth_lowest(tips, place - 1).filter(|_| self.has_quorum())?;
+        let own =
+            self.tally.own_claims(&self.own).filter(|_| !mistake!("barrier-below-own-replica"));
+        own.map(|claim| claim.first)
+            .try_fold(barrier, |one, other| Tip::nth_lowest([one, other].into_iter(), 1))
     }
 
     /// The greatest tip that a correct voter has certainly reached.
     fn proven(&self) -> Option<Tip> {
         let place = self.tally.len().checked_sub(self.f_plus_one)?;
-        Tip::nth_lowest(self.tally.claims().map(|claim| claim.latest), place)
+        let reached = Tip::nth_lowest(self.tally.claims().map(|claim| claim.latest), place)?;
+        if !self.own.are_demanded() {
+            return Some(reached);
+        }
+        let own = self
+            .tally
+            .own_claims(&self.own)
+            .map(|claim| claim.latest)
+            .max_by_key(|it| it.height)?;
+        Tip::nth_lowest([reached, own].into_iter(), 0)
     }
 
     /// The revisions that the read may return and at which f+1 voters found the same page, with its digest.
@@ -170,7 +189,7 @@ impl PageProof {
         revisions.filter(move |revision| wanted.contains(revision)).filter_map(move |revision| {
             let vouches =
                 |claim: &Claim| claim.revisions().is_some_and(|it| it.contains(&revision));
-            Some((revision, self.tally.agreed(self.f_plus_one, vouches)?))
+            Some((revision, self.tally.agreed(self.f_plus_one, &self.own, vouches)?))
         })
     }
 }

@@ -162,11 +162,14 @@ impl<T> QuorumReader<T> {
     /// Sends the reads that have gathered, as soon as a quorum is connected.
     pub fn flush(&mut self, now_ms: u64) {
         let ready = self.voters.ready().count();
-        if self.voters.available().count() < self.quorum() {
+        let own = self.members().own();
+        if self.voters.available().count() < self.quorum()
+            || !own.are_met_by(self.voters.available())
+        {
             let callers = self.gathered.drain(..).filter_map(|read| read.caller);
             self.events.extend(callers.map(ReadEvent::Order));
         }
-        while ready >= self.quorum() && !self.gathered.is_empty() {
+        while ready >= self.quorum() && !self.voters.awaits_own() && !self.gathered.is_empty() {
             self.send_batch(now_ms);
         }
     }
@@ -323,7 +326,7 @@ impl<T> QuorumReader<T> {
                 }
                 read.tally.add(vote);
             }
-            if let Some((state, ceiling)) = read.tally.take_agreed(quorum, f)
+            if let Some((state, ceiling)) = read.tally.take_agreed(quorum, f, self.members().own())
                 && let Some(caller) = read.caller.take()
             {
                 reached!("a quorum agrees on a read");
@@ -332,7 +335,7 @@ impl<T> QuorumReader<T> {
                 }
                 self.events.push_back(ReadEvent::Agreed(caller, Agreed { state, ceiling }));
                 succeeded = true;
-            } else if read.tally.len() >= quorum {
+            } else if read.tally.len() >= quorum && read.tally.has_own(self.members().own()) {
                 // The others get as long as these took. A silent one must not delay every read of a busy key much.
                 let wait_ms = now_ms.saturating_sub(round.since_ms) + self.voters.hedge_ms();
                 round.split_until_ms.get_or_insert(now_ms + wait_ms);

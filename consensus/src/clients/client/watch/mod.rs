@@ -22,6 +22,7 @@ mod tests;
 mod types;
 
 use crate::clients::frames::feed_wire::{Report, Request};
+use crate::common::own_voters::OwnVoters;
 use crate::common::types::ReplicaId;
 use crate::execution::kv::call::Revision;
 use index::RangeIndex;
@@ -197,6 +198,11 @@ impl Watches {
                 feed.tally.complete(&mut self.out);
             }
         }
+    }
+
+    /// Names the voters of which one has to confirm each change, and each silence.
+    pub fn set_own_voters(&mut self, own: OwnVoters) {
+        self.out.own = own;
     }
 
     /// Names the leader. Where one replica is enough, feeds prefer it, because it learns of changes first.

@@ -1,12 +1,14 @@
 //! Confirms the changes of one feed from the reports of several replicas.
 //!
 //! The cursor moves only when f+1 replicas agree on the *next* change after it, or that there is none before some
-//! position. One of them is correct, so nothing is invented and nothing is skipped.
+//! position. One of them is correct, so nothing is invented and nothing is skipped. If the client has own replicas, one of
+//! them has to be among the f+1.
 
 use super::Action;
 use crate::clients::frames::feed_wire::{
     CREDIT_BYTES, Change, Demand, FeedId, Filter, Report, Request, start_of,
 };
+use crate::common::own_voters::OwnVoters;
 use crate::common::types::ReplicaId;
 use crate::execution::kv::call::{Position, Revision};
 use conclave_crypto::digest::Digest;
@@ -30,6 +32,7 @@ pub struct Replicas {
 #[derive(Default)]
 pub(super) struct Outbox {
     pub(super) replicas: Replicas,
+    pub(super) own: OwnVoters,
     /// The replica that learns of changes first; it matters only if one replica is enough.
     pub(super) leader: Option<ReplicaId>,
     /// The highest revision for which a stream has requested progress.
@@ -214,10 +217,15 @@ impl Tally {
     /// Each round moves the cursor, and no further than a correct replica has reported.
     fn confirm(&mut self, out: &mut Outbox) {
         let needed = if mistake!("watch-trusts-one-replica") { 1 } else { out.replicas.needed };
+        let own = &if mistake!("watch-without-own-replica") {
+            OwnVoters::default()
+        } else {
+            out.own.clone()
+        };
         loop {
-            let change = self.agreed_change(needed).cloned();
+            let change = self.agreed_change(needed, own).cloned();
             let next = change.as_ref().map(|change| change.event.position());
-            let Some(cursor) = next.map(after).or_else(|| self.agreed_silence(needed)) else {
+            let Some(cursor) = next.map(after).or_else(|| self.agreed_silence(needed, own)) else {
                 return;
             };
             for (id, source) in &mut self.sources {
@@ -233,22 +241,28 @@ impl Tally {
     }
 
     /// The change that `needed` replicas name as the next one.
-    fn agreed_change(&self, needed: usize) -> Option<&Change> {
+    fn agreed_change(&self, needed: usize, own: &OwnVoters) -> Option<&Change> {
         let names = |source: &Source, change: &Change| {
             source.changes.front() == Some(change)
                 || (mistake!("watch-confirms-a-later-change") && source.changes.contains(change))
         };
         let mut candidates = self.sources.values().filter_map(|source| source.changes.front());
         candidates.find(|change| {
-            self.sources.values().filter(|source| names(source, change)).count() >= needed
+            let naming = self.sources.iter().filter(|(_, source)| names(source, change));
+            naming.clone().count() >= needed && own.are_met_by(naming.map(|(id, _)| *id))
         })
     }
 
     /// The furthest position beyond the cursor before which `needed` replicas know of no change.
-    fn agreed_silence(&self, needed: usize) -> Option<Position> {
+    fn agreed_silence(&self, needed: usize, own: &OwnVoters) -> Option<Position> {
         let mut silences: Vec<Position> = self.sources.values().map(Source::silent_until).collect();
         silences.sort_unstable();
-        silences.into_iter().nth_back(needed.checked_sub(1)?).filter(|until| *until > self.cursor)
+        let mut until = silences.into_iter().nth_back(needed.checked_sub(1)?)?;
+        if own.are_demanded() {
+            let sources = own.ids().iter().filter_map(|id| self.sources.get(id));
+            until = until.min(sources.map(Source::silent_until).max()?);
+        }
+        (until > self.cursor).then_some(until)
     }
 }
 
