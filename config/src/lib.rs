@@ -35,6 +35,7 @@
 //! [`ExitCode`]. An unknown key or name comes with the [`nearest()`] valid one.
 #![warn(missing_docs)]
 
+mod attribution;
 pub mod client_key;
 pub mod dial;
 mod error;
@@ -47,6 +48,7 @@ pub mod protocol;
 pub mod saved_seal;
 pub mod testnet;
 
+pub use attribution::Attribution;
 pub use error::{ConfigError, key_exit_code};
 pub use home::addresses::Addresses;
 pub use parse::address::{Address, AddressError};

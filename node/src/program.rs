@@ -3,8 +3,8 @@
 //! Clap parses the arguments, each command interprets them and runs, and `main` turns the result into the exit code.
 
 use crate::commands::{
-    CommandError, check_genesis, consent, init, join_file, keygen, ledger, prepare, probe, recover,
-    repair, snapshot, testnet, transfer_leadership,
+    CommandError, check_genesis, consent, independent, init, join_file, keygen, ledger, prepare,
+    probe, recover, repair, snapshot, testnet, transfer_leadership,
 };
 use crate::log::{self, LineFormat};
 use crate::server::{
@@ -64,6 +64,8 @@ enum Command {
     NextKey(join_file::NextKeyArgs),
     /// Consent that the cluster switches to a version, and name the replica's owner.
     Consent(consent::ConsentArgs),
+    /// Make a replica independent of the others, and let clients demand its word.
+    Independent(independent::IndependentArgs),
     /// Let another replica lead.
     TransferLeadership(transfer_leadership::TransferLeadershipArgs),
     /// Save a replica's certified state in one file, check such a file, or restore it.
@@ -157,6 +159,7 @@ fn run(command: Command) -> Result<ExitCode, CommandError> {
         Command::JoinFile(args) => join_file::run(args).map(|()| ExitCode::Ok),
         Command::NextKey(args) => join_file::next_key(args).map(|()| ExitCode::Ok),
         Command::Consent(args) => consent::run(args).map(|()| ExitCode::Ok),
+        Command::Independent(args) => independent::run(args).map(|()| ExitCode::Ok),
         Command::TransferLeadership(args) => transfer_leadership::run(args).map(|()| ExitCode::Ok),
         Command::Snapshot(args) => {
             snapshot::run(args, &mut std::io::stdout()).map(|()| ExitCode::Ok)

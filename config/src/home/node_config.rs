@@ -11,6 +11,7 @@
 //! http_address = "127.0.0.1:27102"    # optional: without it there is no HTTP
 //! keep_hours = 720                    # optional: without it no block is pruned
 //! snapshot_after_mb = 256             # optional
+//! independent = true                  # optional: see the module `independence`
 //!
 //! [addresses]                         # optional: where other replicas are now, by id, if not where the genesis says
 //! 2 = "node2.example.org:27100"
@@ -46,6 +47,9 @@ use std::time::Duration;
 
 /// The name of the file in a node's home.
 pub const FILE_NAME: &str = file_names::NODE;
+
+/// The variable that overrides `independent`.
+pub(super) const INDEPENDENT_VARIABLE: &str = "CONCLAVE_NODE_INDEPENDENT";
 
 /// The format of log lines.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -140,6 +144,11 @@ impl NodeConfig {
     /// # Errors
     /// When the content is invalid.
     pub fn parse(path: &Path, text: &str) -> Result<Self, ConfigError> {
+        Self::parse_all(path, text).map(|(config, _)| config)
+    }
+
+    /// As [`Self::parse`], with the value of `independent`.
+    pub(super) fn parse_all(path: &Path, text: &str) -> Result<(Self, bool), ConfigError> {
         let source = Source::new(path, text);
         let table = source.parse()?;
         let keys = [
@@ -153,6 +162,7 @@ impl NodeConfig {
             "http_address",
             "keep_hours",
             "snapshot_after_mb",
+            "independent",
             "addresses",
             "log",
             "memory",
@@ -195,7 +205,7 @@ impl NodeConfig {
             let buffer = memory.optional_integer("write_buffer_mb", 32..=1 << 20)?;
             config.write_buffer_mb = buffer.unwrap_or(config.write_buffer_mb);
         }
-        Ok(config)
+        Ok((config, file.optional_boolean("independent")?.unwrap_or(false)))
     }
 
     /// The blocks that the replica keeps; `None` if it keeps all.

@@ -247,6 +247,14 @@ impl<'a> Section<'a> {
         self.optional_string(key, expected)?.ok_or_else(|| self.missing(key, expected))
     }
 
+    pub(crate) fn optional_boolean(&self, key: &str) -> Result<Option<bool>, ConfigError> {
+        let Some(value) = self.table.get(key) else { return Ok(None) };
+        let DeValue::Boolean(is_true) = value.get_ref() else {
+            return Err(self.unexpected(key, value, "true or false"));
+        };
+        Ok(Some(*is_true))
+    }
+
     pub(crate) fn optional_string(
         &self,
         key: &str,

@@ -3,6 +3,7 @@
 use super::CommandError;
 use conclave_config::files::directory_of;
 use conclave_config::genesis::join_file;
+use conclave_config::home::independence;
 use conclave_config::home::node_config::NodeHome;
 use conclave_config::home::replica_keys;
 use conclave_config::shell_word;
@@ -131,6 +132,11 @@ pub fn next_key(args: NextKeyArgs) -> Result<(), CommandError> {
         std::io::stderr(),
         "back up {next} now: after the rotation, the backup of the present key is useless"
     );
+    if independence::of_home(&args.home)? {
+        super::tell(
+            "before the rotation, run `conclave-node independent` again, so that your clients list the next key too",
+        );
+    }
     let mut out = std::io::stdout().lock();
     writeln!(out, "the next key of replica {id} is {}", key.public())?;
     Ok(writeln!(out, "its owner rotates to it with: conclave replica {id} --key {file}")?)

@@ -6,6 +6,7 @@
 
 pub mod check_genesis;
 pub mod consent;
+pub mod independent;
 pub mod init;
 pub mod join_file;
 pub mod keygen;

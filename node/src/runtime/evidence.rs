@@ -62,6 +62,7 @@ impl EvidenceFiles {
             culprit = %accusation.culprit,
             organization = self.shared.members.organization(accusation.culprit),
             statement = %self.shared.protocol.statement(&accusation),
+            verdict = %accusation.verdict(),
             file = %path.display(),
             "a replica signed what no correct replica signs"
         );

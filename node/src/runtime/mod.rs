@@ -231,6 +231,8 @@ pub struct Shared {
     pub(crate) key: VerifyingKey,
     /// The cluster id.
     pub(crate) cluster: Digest,
+    /// Whether it takes no state from its peers.
+    pub(crate) is_independent: bool,
     /// The protocol by which the cluster agrees.
     pub(crate) protocol: Protocol,
     /// Counters and gauges.
@@ -481,6 +483,7 @@ impl Shared {
         details.left_behind = home.survey.left_behind;
         details.unfinished_recovery = home.survey.unfinished_recovery;
         details.long_key_bytes = home.survey.long_key_bytes;
+        details.independent = self.is_independent;
         details.small_socket_buffers = self.small_socket_buffers;
         details.requests = Some(self.metrics.requests.get());
         details.slots = self.slots.ask();

@@ -68,6 +68,8 @@ pub(crate) struct ReplicaThread<E: Engine> {
     pub(crate) own_proposals: OwnProposals,
     pub clocks: Arc<Clocks>,
     pub lost_entries: Arc<Mutex<BTreeSet<ReplicaId>>>,
+    /// Whether a ledger that differs halts this replica, and is not replaced.
+    pub is_independent: bool,
     /// Whether the present step runs on a thread that delivered an event. That thread wakes the executor's and the
     /// journal's threads afterwards.
     pub helped: bool,
@@ -303,7 +305,9 @@ impl<E: Engine + 'static> ReplicaThread<E> {
             }
         } else if let LedgerTask::EpochEnds(ends) = &task {
             ends.iter().for_each(|end| self.clocks.epoch_ended(end));
-        } else if let LedgerTask::Diverged(certificate) = &task {
+        } else if let LedgerTask::Diverged(certificate) = &task
+            && !self.is_independent
+        {
             let height = certificate.checkpoint.height;
             tracing::error!(
                 height = height.0,

@@ -27,7 +27,9 @@ use crate::runtime::clocks::wall;
 use crate::runtime::{Ended, Failure};
 use crate::storage::{RocksStorage, SharedResources};
 use conclave_config::Addresses;
+use conclave_config::ConfigError;
 use conclave_config::Protocol;
+use conclave_config::home::independence;
 use conclave_config::home::node_config::NodeHome;
 use conclave_consensus::agreement::engine::{Effect, Engine, JournalKey, Record};
 use conclave_consensus::common::membership::{Genesis, Member};
@@ -180,7 +182,12 @@ pub(crate) fn run_following<E: Engine + 'static>(
     shutdown: &Shutdown,
     start: EngineStart<E>,
 ) -> Result<(), NodeError> {
-    let mut node = Node::new(directory, home);
+    let is_independent = independence::of_home(&directory)?;
+    if is_independent && !home.genesis.faults().replicas_may_lie() {
+        let why = "`independent` needs replicas that sign their votes, and this cluster's trust each other; remove the setting";
+        return Err(ConfigError::Option(why.to_owned()).into());
+    }
+    let mut node = Node { is_independent, ..Node::new(directory, home) };
     let mut rolled_back = None;
     let mut ports = node.bind()?;
     node.finish_rotation();
@@ -228,6 +235,7 @@ struct Node {
     resources: SharedResources,
     /// The blocks that the ledger keeps; `None` if it keeps all.
     retention: Option<Retention>,
+    is_independent: bool,
     listen: SocketAddr,
     client_listen: SocketAddr,
     /// The same two addresses as far as `node.toml` gives them.
@@ -262,6 +270,7 @@ impl Node {
                 home.config.write_buffer_mb,
             ),
             retention: home.config.retention(),
+            is_independent: false,
             listen: home.listen_address,
             client_listen: home.client_listen_address,
             given_listen: (home.config.listen_address, home.config.client_listen_address),
@@ -331,7 +340,7 @@ impl Node {
         let marker = start.lost_journal.marker_key().filter(|_| waits);
         journal_choice::bind(&ledger, &mut journal, marker)?;
         ledger.record_replica(&self.key.public())?;
-        tracing::info!(height = executor.height().0, engine = %engine, "recovered");
+        tracing::info!(height = executor.height().0, engine = %engine, independent = self.is_independent, "recovered");
         let hands_over = start.hands_over;
         let start = Start {
             ports,

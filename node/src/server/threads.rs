@@ -197,8 +197,11 @@ impl<M: Clone + Send + Sync + std::fmt::Debug + 'static> Threads<M> {
         let browse = browse_thread(node, &queues, &executor, &clients, &shared)?;
         let feeds = start_feeds(&queues, executor.reader(), &clients, &shared)?;
         let ends = (&mesh, &clients);
-        let executor =
+        let mut executor =
             executor_thread(executor, &verify, &queues, ingress_host, ends, &shared, &transfer);
+        if node.is_independent {
+            executor.ledger.make_independent(engine.decode_context().verifier, node.cluster);
+        }
         let host = replica_host(node, (engine, recovered), &executor);
         let replica =
             replica_thread(host, &verify, (&mesh, &directory), journal, &queues, &executor);

@@ -63,7 +63,8 @@ impl NodeConfig {
     /// as those that Kubernetes sets for a Service.
     #[must_use]
     pub fn meant_variable(name: &str) -> Option<String> {
-        let known = SETTINGS.map(|(key, ..)| variable_of(key));
+        let mut known = SETTINGS.map(|(key, ..)| variable_of(key)).to_vec();
+        known.push(super::INDEPENDENT_VARIABLE.to_owned());
         let meant =
             nearest(name.strip_prefix(PREFIX)?, known.iter().map(|it| &it[PREFIX.len()..]))?;
         Some(format!("{PREFIX}{meant}")).filter(|meant| meant != name)

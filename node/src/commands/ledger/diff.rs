@@ -1,7 +1,7 @@
 //! `ledger diff`: the first block or key in which two ledgers of one cluster differ.
 
 use super::extended::Ledger;
-use super::{Home, Output, height, print, unreadable};
+use super::{Home, Output, fork, height, print, unreadable};
 use crate::commands::CommandError;
 use conclave_config::ExitCode;
 use conclave_consensus::common::types::Sequence;
@@ -11,6 +11,7 @@ use conclave_consensus::execution::storage::{
 };
 use serde_json::{Value, json};
 use std::io::Write;
+use std::path::Path;
 
 /// Where two ledgers differ first.
 enum Difference {
@@ -22,6 +23,7 @@ enum Difference {
 pub(super) fn run(
     home: &Home,
     other: &Home,
+    evidence: Option<&Path>,
     output: Output,
     out: &mut impl Write,
 ) -> Result<ExitCode, CommandError> {
@@ -60,6 +62,16 @@ pub(super) fn run(
     if floor > Sequence(1) {
         facts.push(("pruned_below", json!(floor)));
     }
+    if let Some(directory) = evidence {
+        let common = heights.0.min(heights.1);
+        let (files, accused) =
+            match first_block(&ours, &theirs, Table::Bodies, common).map_err(unreadable)? {
+                Some(at) => fork::write_evidence(home, [&ours, &theirs], at, directory)?,
+                None => (Vec::new(), "nobody, because no block has different batches".to_owned()),
+            };
+        facts.push(("accused", json!(accused)));
+        facts.extend((output == Output::Json).then(|| ("evidence", json!(files))));
+    }
     print(out, output, facts)?;
     Ok(if found.is_none() { ExitCode::Ok } else { ExitCode::Error })
 }
@@ -70,20 +82,10 @@ fn compare(
     heights: (Sequence, Sequence),
 ) -> Result<Option<Difference>, StorageError> {
     let common = heights.0.min(heights.1);
-    let end = common.next().0.to_be_bytes();
-    // Certificates may differ: each replica holds the quorum that it heard first. After a state
-    // transfer or pruning a ledger lacks blocks, and what only one side has is no difference.
+    // Certificates may differ: each replica holds the quorum that it heard first.
     for (table, what) in [(Table::Blocks, "header or results"), (Table::Bodies, "batches")] {
-        let mut start = Vec::new();
-        while let Some(key) = first_difference(ours, theirs, table, &start, Some(&end))? {
-            let held = [ours.get(table, &key)?.is_some(), theirs.get(table, &key)?.is_some()];
-            if held == [true; 2] {
-                let at = key.first_chunk().map_or(common, |at| Sequence(u64::from_be_bytes(*at)));
-                return Ok(Some(Difference::Block(at, what)));
-            }
-            let lacking = if held[0] { theirs } else { ours };
-            let Some((next, _)) = lacking.scan(table, &key, Some(&end), 1)?.pop() else { break };
-            start = next;
+        if let Some(at) = first_block(ours, theirs, table, common)? {
+            return Ok(Some(Difference::Block(at, what)));
         }
     }
     if heights.0 != heights.1 {
@@ -93,6 +95,29 @@ fn compare(
         if let Some(key) = first_difference(ours, theirs, table, b"", None)? {
             return Ok(Some(Difference::Key(table, key)));
         }
+    }
+    Ok(None)
+}
+
+/// The first block up to `last` whose rows in this table differ. After a state transfer or pruning a ledger lacks blocks, and
+/// what only one side has is no difference.
+fn first_block(
+    ours: &Ledger,
+    theirs: &Ledger,
+    table: Table,
+    last: Sequence,
+) -> Result<Option<Sequence>, StorageError> {
+    let (mut start, end) = (Vec::new(), last.next().0.to_be_bytes());
+    while let Some(key) = first_difference(ours, theirs, table, &start, Some(&end))? {
+        let held = [ours.get(table, &key)?.is_some(), theirs.get(table, &key)?.is_some()];
+        if held == [true; 2] {
+            return Ok(Some(
+                key.first_chunk().map_or(last, |at| Sequence(u64::from_be_bytes(*at))),
+            ));
+        }
+        let lacking = if held[0] { theirs } else { ours };
+        let Some((next, _)) = lacking.scan(table, &key, Some(&end), 1)?.pop() else { break };
+        start = next;
     }
     Ok(None)
 }

@@ -9,6 +9,7 @@ mod calls;
 mod decisions;
 mod diff;
 mod extended;
+mod fork;
 mod governance;
 mod rebuild;
 mod running;
@@ -97,6 +98,9 @@ enum LedgerCommand {
         /// The other replica's home.
         #[arg(long, value_name = "DIR")]
         other: PathBuf,
+        /// Write evidence into this directory against the replicas that voted for both ledgers.
+        #[arg(long, value_name = "DIR")]
+        evidence: Option<PathBuf>,
     },
     /// Execute the blocks again with this program and replace the ledger, after a wrong build has run. The old one is kept.
     Rebuild {
@@ -172,9 +176,15 @@ pub fn run_to(args: LedgerArgs, out: &mut impl Write) -> Result<ExitCode, Comman
         LedgerCommand::Rebuild { of, snapshot } => {
             rebuild::run(&Home::load(&of.home)?, snapshot.as_deref(), of.output, out)
         }
-        LedgerCommand::Diff { of, other } => {
+        LedgerCommand::Diff { of, other, evidence } => {
             super::require_distinct_homes()?;
-            diff::run(&Home::load(&of.home)?, &Home::load(&other)?, of.output, out)
+            diff::run(
+                &Home::load(&of.home)?,
+                &Home::load(&other)?,
+                evidence.as_deref(),
+                of.output,
+                out,
+            )
         }
     }
 }
