@@ -141,9 +141,9 @@ groups:
         expr: conclave_evidence > 0
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} holds proof that a replica signed what no correct one signs"
+          summary: "{{ $labels.instance }} holds evidence against a replica"
           runbook: docs/operate/incidents.md#a-replica-lies
-          action: "`conclave evidence list` names the organization. Count that replica as failed until it is explained."
+          action: "`conclave evidence list NODE_HOME` says whose key signed, and whether that proves guilt. Count that replica as failed until it is explained."
 
       - alert: ConclaveLedgerDisputed
         # A single wrong ledger is disputed only until it is replaced, and ConclaveLedgerDiffers reports that.
@@ -161,7 +161,7 @@ groups:
         annotations:
           summary: "The ledger of {{ $labels.instance }} differed from the certified state"
           runbook: docs/operate/incidents.md#a-ledger-differs-from-the-certified-state
-          action: The replica replaced it by itself. Test the machine's memory and disk, then start the replica again.
+          action: The replica set its blocks aside and took the others' state. Either its machine or its build is at fault, or the others collude; check your saved receipts before you start it again.
 
       - alert: ConclaveSwitchWaits
         expr: conclave_consented_version > conclave_cluster_version

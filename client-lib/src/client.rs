@@ -169,8 +169,11 @@ impl Client {
     /// transaction opens the session and waits for it. Must be called within a tokio runtime, which
     /// then also runs the task that serves this client.
     ///
+    /// If the home has a file [`own-replicas`](conclave_config::home::own_replicas), the client accepts no result, page or change
+    /// without the word of a replica that it lists.
+    ///
     /// # Errors
-    /// When the home's key cannot be used.
+    /// When the home's key or that file cannot be used.
     pub fn connect(home: ClientHome) -> Result<Self, ClientError> {
         Self::start(home.into(), true, None)
     }
@@ -189,8 +192,21 @@ impl Client {
     /// that replica's word alone. Requests that have to be ordered fail. [`Self::overview`] lists the observers.
     ///
     /// # Errors
-    /// As [`Self::connect`].
+    /// As [`Self::connect`], and if the home has a file `own-replicas` that does not list the observer.
     pub fn connect_to_observer(home: ClientHome, observer: Member) -> Result<Self, ClientError> {
+        let own = crate::own_replicas::load(&home.config, &home.genesis)?;
+        if !own.is_empty() && !own.contains(&observer.key) {
+            return Err(ClientError::Invalid(format!(
+                "this home accepts only what its own replicas say, and own-replicas does not list observer {}",
+                observer.id
+            )));
+        }
+        Self::connect_for_status_of(home, observer)
+    }
+
+    /// As [`Self::connect_to_observer`], for a caller that only asks for the status.
+    #[doc(hidden)]
+    pub fn connect_for_status_of(home: ClientHome, observer: Member) -> Result<Self, ClientError> {
         Ok(Self::start(home.into(), false, Some(observer))?.with_consistency(Consistency::Stale))
     }
 

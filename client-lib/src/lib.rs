@@ -213,6 +213,7 @@ pub mod lease;
 pub mod listing;
 pub mod lock;
 mod names;
+mod own_replicas;
 mod proven_height;
 mod renewal;
 pub mod script;

@@ -1,5 +1,6 @@
 //! Asks one replica or all of them, and keeps track of those that gave no usable reply.
 
+use conclave_config::Attribution;
 use conclave_consensus::clients::frames::browse_wire::{ITEMS_MAX, Query, Reply, Unavailable};
 use conclave_consensus::clients::receipt::fits_client;
 use conclave_consensus::common::membership::{ClientEntry, Member, Role};
@@ -129,7 +130,7 @@ impl Browser {
         None
     }
 
-    /// The reply that f+1 replicas give, or else that of one replica as its word.
+    /// The reply that f+1 replicas give, or else that of one replica as its word. Either way an own replica has given it.
     pub(super) async fn agreed(&mut self, query: &Query) -> Option<(Reply, Mark)> {
         let (mut replies, mut heard) = (self.ask_each(self.voters(), query), Vec::new());
         while let Some((replica, reply)) = self.next(&mut replies).await {
@@ -139,17 +140,29 @@ impl Browser {
                 return Some((reply, mark));
             }
         }
-        heard.into_iter().next().map(|(_, reply)| (reply, Mark::Reported))
+        let single = heard.into_iter().find(|(replica, _)| self.takes_word_of(replica));
+        single.map(|(_, reply)| (reply, Mark::Reported))
     }
 
-    /// The mark of a fact that these distinct replicas state, if they include a correct voter. Observers do not count.
+    /// Whether this is one of the client's own replicas, or the client demands none.
+    pub(super) fn takes_word_of(&self, replica: &Member) -> bool {
+        self.chain.own_replicas().is_empty() || self.is_own(replica)
+    }
+
+    pub(super) fn is_own(&self, replica: &Member) -> bool {
+        self.chain.own_replicas().contains(&replica.key)
+    }
+
+    /// The mark of a fact that these distinct replicas state, if they include a correct voter, and an own one where that is
+    /// demanded. Observers do not count.
     pub(super) fn agreement<'a>(&self, of: impl Iterator<Item = &'a Member>) -> Option<Mark> {
         let members = self.chain.members();
         if !self.replicas_may_lie() {
             return (of.count() > 0).then_some(Mark::Reported);
         }
-        (of.filter(|it| members.contains(it)).count() >= members.sizes().f_plus_one())
-            .then_some(Mark::Agreed)
+        let voters = Vec::from_iter(of.filter(|it| members.contains(it)).map(|it| it.id));
+        let are_enough = voters.len() >= members.sizes().f_plus_one();
+        (are_enough && members.own().are_met_by(voters)).then_some(Mark::Agreed)
     }
 
     /// Notes why a replica was of no use, and asks it last from now on.
@@ -157,7 +170,8 @@ impl Browser {
         if let NoReply::Wrong(fault) = &why
             && self.suspects.iter().all(|suspect| suspect.member.id != replica.id)
         {
-            self.suspects.push(Suspect { member: replica.clone(), fault: fault.clone() });
+            let name = Attribution::of(replica, self.client.genesis()).to_string();
+            self.suspects.push(Suspect { member: replica.clone(), fault: fault.clone(), name });
         }
         self.failures.insert(replica.id, why);
         self.replicas.sort_by_key(|other| other.id == replica.id);
@@ -204,6 +218,12 @@ impl Browser {
 
     /// Says for each replica why it was of no use.
     pub(super) fn reasons(&self) -> String {
+        let mut own = self.chain.members().own().ids().iter();
+        if let Some((id, why)) = own.find_map(|id| self.failures.get_key_value(id)) {
+            return format!(
+                "your own replica {id} {why}, and this home accepts nothing without it"
+            );
+        }
         let mut by_reason: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for (id, why) in &self.failures {
             by_reason.entry(why.to_string()).or_default().push(id.to_string());

@@ -64,9 +64,19 @@ impl Browser {
         // Where f+1 replicas are below a block that only one replica names, that one may have invented it.
         let mut tips = self.tips();
         tips.sort_unstable_by(|one, other| other.cmp(one));
-        let tip = tips.get(self.chain.members().sizes().f_plus_one() - 1).copied();
+        let voters = self.chain.members();
+        let needed = if voters.own().are_demanded() { 1 } else { voters.sizes().f_plus_one() };
+        let tip = tips.get(needed - 1).copied();
         let is_doubtful = |it: &MarkedHeader| it.mark == Mark::Reported && self.replicas_may_lie();
-        if attested.is_none_or(is_doubtful) && tip.is_some_and(|tip| tip < height) {
+        if attested.is_none_or(is_doubtful)
+            && let Some(last) = tip.filter(|tip| *tip < height)
+        {
+            if voters.own().are_demanded() && self.others_are_ahead() {
+                let why = format!("your own replica is behind: its ledger ends at block {last}");
+                return Err(BrowseError::Unavailable(format!(
+                    "cannot fetch block {height}: {why}"
+                )));
+            }
             return Err(BrowseError::NoBlock { height, tip });
         }
         attested.cloned().ok_or_else(|| self.unavailable(&format!("block {height}")))
@@ -202,10 +212,16 @@ impl Browser {
         Some(mark)
     }
 
-    /// The last blocks of the replicas that said that they are behind. Where replicas may lie, only voters count.
+    /// Whether f+1 voters have replied to the last query for a block.
+    fn others_are_ahead(&self) -> bool {
+        let having = self.voters().into_iter().filter(|it| !self.failures.contains_key(&it.id));
+        having.count() >= self.chain.members().sizes().f_plus_one()
+    }
+
+    /// The last blocks of the replicas that said that they are behind. Where replicas may lie, only voters count, or own ones.
     fn tips(&self) -> Vec<Sequence> {
         let counts = |it: &&Member| !self.replicas_may_lie() || self.chain.members().contains(it);
-        let counted = self.replicas.iter().filter(counts);
+        let counted = self.replicas.iter().filter(counts).filter(|it| self.takes_word_of(it));
         counted.filter_map(|replica| tip_of(self.failures.get(&replica.id)?)).collect()
     }
 }

@@ -498,8 +498,9 @@ impl Browser {
             self.add_observers().await;
         }
         let mut replies = self.ask_each(self.observers(), query);
-        while let Some((_, reply)) = self.next(&mut replies).await {
+        while let Some((observer, reply)) = self.next(&mut replies).await {
             if let Reply::Changes { entries, end } = &reply
+                && self.takes_word_of(&observer)
                 && entries.starts_with(known)
                 && answers(query, entries)
                 && (entries.len() > known.len() || *end == PageEnd::Complete)

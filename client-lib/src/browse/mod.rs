@@ -2,7 +2,8 @@
 //!
 //! A [`Browser`] returns each fact with its [`Mark`]. It trusts no single replica: it takes contents from one, checks
 //! them against headers that f+1 voters name or that hang on their checkpoint, and turns to the next replica if they are
-//! wrong or incomplete, at last to the observers. The replicas that it caught doing that are its [`Suspect`]s.
+//! wrong or incomplete, at last to the observers. The replicas that it caught doing that are its [`Suspect`]s. If the home
+//! lists its own replicas, every header and state needs the word of one of them.
 //!
 //! ```no_run
 //! # async fn example(client: conclave_client_lib::Client) -> Result<(), conclave_client_lib::browse::BrowseError> {
@@ -19,6 +20,7 @@
 
 mod asking;
 mod block;
+mod endorsing;
 mod evidence;
 mod headers;
 mod history;
@@ -29,15 +31,19 @@ mod state;
 
 pub use block::{Block, BlockRequest, Signer};
 pub use conclave_consensus::clients::client::header_claims::Mark;
+pub use endorsing::{Comparison, Endorsement};
 pub use history::{Change, EarlierLives, Gap, History, HistoryCursor, HistoryOptions};
 pub use keys::{Child, Children};
 pub use receipts::{FetchedReceipt, ReceiptVersion};
 pub use state::Unanchored;
 
+use crate::own_replicas;
+use conclave_config::ConfigError;
 use conclave_config::ExitCode;
 use conclave_consensus::clients::client::header_chain::HeaderChain;
 use conclave_consensus::clients::client::header_claims::MarkedHeader;
 use conclave_consensus::common::epoch_chain::EpochChain;
+use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::membership::Member;
 use conclave_consensus::common::types::{ClientId, ReplicaId, Sequence};
 use conclave_crypto::Digest;
@@ -77,11 +83,13 @@ pub struct Suspect {
     pub member: Member,
     /// Its fault, as the end of a sentence, such as `left out version 3`.
     pub fault: String,
+    /// The replica in words.
+    name: String,
 }
 
 impl fmt::Display for Suspect {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "replica {} of {} {}", self.member.id, self.member.organization, self.fault)
+        write!(f, "{} {}", self.name, self.fault)
     }
 }
 
@@ -158,11 +166,14 @@ impl Browser {
     /// Finds the replicas that serve queries, and learns from them how the members changed.
     ///
     /// # Errors
-    /// When no replica serves queries.
+    /// When no replica serves queries, or none of the home's own replicas votes.
     pub async fn open(client: &Client) -> Result<Self, BrowseError> {
         client.catch_up().await;
         let mut browser = Self::new(client).await?;
         browser.learn_epochs().await?;
+        if let Some(why) = own_replicas::why_none_votes(&browser.chain, client.genesis()) {
+            return Err(ClientError::from(ConfigError::Option(why)).into());
+        }
         Ok(browser)
     }
 
@@ -186,6 +197,12 @@ impl Browser {
             organizations,
             suspects: Vec::new(),
         })
+    }
+
+    /// The genesis of the client's home.
+    #[must_use]
+    pub fn genesis(&self) -> &Genesis {
+        self.client.genesis()
     }
 
     /// The replicas that were caught omitting or inventing something so far, each with its first fault.

@@ -97,9 +97,11 @@ impl Browser {
             heard.push((replica, state.header().clone()));
             // Former members can certify any state of their time, so the present voters have to name theirs too.
             let same = heard.iter().filter(|(_, it)| it == state.header()).map(|(by, _)| by);
-            let is_trusted = state.checkpoint().height() > self.last_change()
-                || self.agreement(same).is_some()
-                || self.client.observes();
+            // A quorum can certify any state at all.
+            let is_trusted = same.clone().any(|by| self.takes_word_of(by))
+                && (state.checkpoint().height() > self.last_change()
+                    || self.agreement(same).is_some()
+                    || self.client.observes());
             if is_trusted && suffices(&state) {
                 return Ok(state);
             }

@@ -15,12 +15,14 @@ mod status;
 mod surveys;
 mod watching;
 
+use crate::own_replicas;
 use conclave_config::Addresses;
 use conclave_consensus::clients::client::client_core::{ClientCore, CoreConfig, Effect, Order};
 use conclave_consensus::clients::client::client_session::{ClientConfig, ClientSession};
 use conclave_consensus::clients::frames::feed_wire::HEARTBEAT_MS;
 use conclave_consensus::common::bundle::BUNDLE_MAX;
 use conclave_consensus::common::epoch_chain::MemberKeys;
+use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::membership::Member;
 use conclave_consensus::common::quorum::Faults;
 use conclave_consensus::common::types::ReplicaId;
@@ -95,6 +97,7 @@ pub(crate) struct Driver {
     core: ClientCore<Channels>,
     /// The zero of the core's clock.
     start: Instant,
+    genesis: Genesis,
     cluster: Digest,
     key: Arc<SecretKey>,
     faults: Faults,
@@ -136,11 +139,14 @@ impl Driver {
         let chain = stored.chain().map_err(|error| {
             ClientError::Invalid(format!("the genesis cannot be used: {error}"))
         })?;
+        let own = own_replicas::load(&home.config, &home.genesis)?;
+        // Whoever connects to an observer has decided whether to trust it.
+        let chain = if observer.is_some() { chain } else { chain.with_own_replicas(own) };
         let (faults, observes) = (home.genesis.faults(), observer.is_some());
         let observer = observer.map(|observer| keys_of(observer, faults)).transpose()?;
         let session = ClientConfig {
             cluster: home.cluster,
-            membership: home.genesis.membership,
+            membership: home.genesis.membership.clone(),
             faults,
             receipts,
             key: Arc::clone(&home.key),
@@ -148,7 +154,7 @@ impl Driver {
         };
         let core = ClientCore::new(CoreConfig {
             session,
-            limits: Arc::new(home.genesis.limits),
+            limits: Arc::new(home.genesis.limits.clone()),
             chain,
             observer,
             heartbeat_ms: HEARTBEAT_MS,
@@ -158,6 +164,7 @@ impl Driver {
             known: watch::Sender::new(Known::of(&core)),
             core,
             start: Instant::now(),
+            genesis: home.genesis,
             cluster: home.cluster,
             key: home.key,
             faults,

@@ -1,6 +1,9 @@
 //! The driver's links to the replicas, and the errors for callers that too few of them serve.
 
+use crate::own_replicas;
+use conclave_config::ConfigError;
 use conclave_config::dial::system_resolver;
+use conclave_consensus::clients::client::client_session::ClientSession;
 use conclave_consensus::clients::frames::client_wire::StatusDetails;
 use conclave_consensus::common::in_flight::Transmission;
 use conclave_consensus::common::membership::Member;
@@ -28,15 +31,22 @@ pub(super) struct Replica {
     pub(super) down: Option<Down>,
 }
 
-/// The reason for which so many replicas reject this client that the others cannot prove a result.
-pub(super) struct Rejection {
-    reason: String,
-    foreign: bool,
+/// The reason why no call can succeed.
+pub(super) enum Rejection {
+    /// So many replicas reject this client that the others cannot prove a result.
+    ByReplicas { reason: String, foreign: bool },
+    /// None of the home's own replicas votes.
+    NoOwnVoter(String),
 }
 
 impl Rejection {
     pub(super) fn error(&self) -> ClientError {
-        ClientError::Rejected { reason: self.reason.clone(), foreign: self.foreign }
+        match self {
+            Self::ByReplicas { reason, foreign } => {
+                ClientError::Rejected { reason: reason.clone(), foreign: *foreign }
+            }
+            Self::NoOwnVoter(why) => ConfigError::Option(why.clone()).into(),
+        }
     }
 }
 
@@ -108,13 +118,41 @@ impl Driver {
             .collect();
         let of = self.replicas.len();
         let sizes = self.core.members().sizes();
-        why.insert_str(0, &unreachable_advice(answered.max(connected), sizes.quorum()));
+        let usual = || unreachable_advice(answered.max(connected), sizes.quorum());
+        let of_own = self.own_trouble().filter(|_| connected > 0);
+        why.insert_str(0, &of_own.map_or_else(usual, |trouble| format!("\n  {trouble}")));
         ClientError::Unreachable { answered, of, needed: sizes.f_plus_one(), unknown, why }
     }
 
-    /// Fails all calls at once if so many replicas reject this client that the others cannot prove a result.
+    /// Why the word of an own replica is missing, if it is.
+    fn own_trouble(&self) -> Option<String> {
+        let own = self.core.members().own();
+        let Some(id) = own.ids().first() else { return self.why_no_own_voter() };
+        if !own.are_met_by(self.core.connected()) {
+            return Some(format!(
+                "your own replica {id} cannot be reached, and this home accepts nothing without it"
+            ));
+        }
+        self.core.session().is_some_and(ClientSession::awaits_own_replica).then(|| {
+            format!("other replicas have replied, but your own replica {id} is behind or has another ledger; see `conclave doctor`")
+        })
+    }
+
+    fn why_no_own_voter(&self) -> Option<String> {
+        own_replicas::why_none_votes(self.core.chain(), &self.genesis)
+    }
+
+    /// The rejection of a home whose own replicas do not vote, once a quorum knows of no later voters.
+    fn lacks_own_voter(&self) -> Option<Rejection> {
+        let why = self.why_no_own_voter()?;
+        let has_quorum = self.core.connected().count() >= self.core.members().sizes().quorum();
+        let is_certain = has_quorum && !self.core.awaits_announcement() && !self.core.is_behind();
+        is_certain.then_some(Rejection::NoOwnVoter(why))
+    }
+
+    /// Fails all calls at once if there is a [`Rejection`].
     pub(super) fn abort_if_rejected(&mut self) {
-        if let Some(rejection) = self.rejection() {
+        if let Some(rejection) = self.rejection().or_else(|| self.lacks_own_voter()) {
             self.rejection = Some(rejection);
             self.core.abort();
         }
@@ -135,7 +173,8 @@ impl Driver {
         let may_learn =
             all > refusing && (self.core.awaits_announcement() || self.core.is_behind());
         let is_hopeless = is_refused || self.replicas.len() - all < sizes.f_plus_one();
-        (is_hopeless && !may_learn).then(|| Rejection { reason: reason.clone(), foreign })
+        (is_hopeless && !may_learn)
+            .then(|| Rejection::ByReplicas { reason: reason.clone(), foreign })
     }
 
     pub(super) fn on_other_members(&mut self) {

@@ -24,6 +24,7 @@ use conclave_consensus::execution::kv::call::{
     Call, CallError, LeaseCall, LeaseId, LeaseResponse, Reply, Response, Revision,
 };
 use serde_bytes::ByteBuf;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 use tokio::time::MissedTickBehavior;
@@ -168,7 +169,10 @@ impl Client {
     }
 
     async fn median_timer(&self, id: LeaseId, height: Sequence) -> Result<Median, ClientError> {
-        let (start, sizes) = (Instant::now(), self.epochs().members().sizes());
+        let (start, voters) = (Instant::now(), Arc::clone(self.epochs().members()));
+        let (sizes, own) = (voters.sizes(), voters.own());
+        // Two liars can choose the median of three timers.
+        let needed = if own.are_demanded() { 1 } else { sizes.quorum() };
         let now_ms = || u64::try_from(start.elapsed().as_millis()).unwrap_or(u64::MAX);
         let mut query = TimerQuery::new(id, height);
         let (sender, mut replies) = mpsc::channel(sizes.n());
@@ -180,13 +184,17 @@ impl Client {
                     let survey = Survey { operations: query.operations(), replies: sender.clone() };
                     self.tell(Command::Survey(survey)).await?;
                 }
-                Some((replica, state)) = replies.recv() => query.on_reply(replica, &state, now_ms()),
+                Some((replica, state)) = replies.recv() => {
+                    if own.are_met_by([replica]) {
+                        query.on_reply(replica, &state, now_ms());
+                    }
+                }
             }
-            if let Some(median) = query.median(sizes.quorum(), now_ms()) {
+            if let Some(median) = query.median(needed, now_ms()) {
                 return Ok(median);
             }
         }
-        let (answered, needed) = (query.replies(), sizes.quorum());
+        let answered = query.replies();
         let why = unreachable_advice(answered, needed);
         Err(ClientError::Unreachable { answered, of: sizes.n(), needed, unknown: false, why })
     }

@@ -2,7 +2,10 @@
 
 use conclave_client_lib::applications::reason;
 use conclave_client_lib::client::Client;
+use conclave_config::Attribution;
 use conclave_config::ExitCode;
+use conclave_consensus::agreement::evidence::Proven;
+use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::execution::applications::Answer;
 use conclave_consensus::execution::governance::{Operation, Overview, Reply, extended};
 use serde_json::{Value, json};
@@ -52,12 +55,12 @@ impl Decision {
     }
 
     /// A vote for a motion. This prints what the evidence proves, and the warnings.
-    pub(super) fn of_vote(vote: Vote, subject: String) -> Self {
-        if let Some(proven) = &vote.proven {
-            let (id, name) = (proven.culprit.id, printable(&proven.culprit.organization));
+    pub(super) fn of_vote(vote: Vote, subject: String, genesis: &Genesis) -> Self {
+        if let Some(Proven { culprit, accusation }) = &vote.proven {
+            let (signer, verdict) =
+                (printable(&Attribution::of(culprit, genesis).to_string()), accusation.verdict());
             note(&format!(
-                "verified the evidence: replica {id} of {name} signed {}",
-                proven.accusation
+                "verified the evidence: {signer} signed {accusation}; the verdict: {verdict}"
             ));
         }
         vote.warnings.iter().for_each(|warning| warn(warning));

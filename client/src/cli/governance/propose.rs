@@ -293,7 +293,7 @@ impl Propose {
             let subject = motion.to_string();
             let vote = vote::proposal(client, overview, (motion, evidence), force).await?;
             rows.show(vote.taken_over.as_deref(), common).await?;
-            Ok(Decision::of_vote(vote, subject))
+            Ok(Decision::of_vote(vote, subject, client.genesis()))
         })
         .await
     }
@@ -317,7 +317,7 @@ async fn propose_or_approve(
             Some(open) => vote::approval(client, overview, open, force).await?,
             None => vote::proposal(client, overview, (motion, None), force).await?,
         };
-        Ok(Step::Send(Box::new(Decision::of_vote(vote, subject))))
+        Ok(Step::Send(Box::new(Decision::of_vote(vote, subject, client.genesis()))))
     })
     .await
 }

@@ -8,15 +8,16 @@ use std::path::{Path, PathBuf};
 
 use super::findings::{Cluster, Diagnosis, Finding, Severity, examine};
 use super::governance_status::Survey;
+use super::protection::Protection;
 use super::status::json_rows;
 use super::{refusal, sealed, went_back};
 use crate::cli::common::Common;
-use crate::cli::output::{Failure, Format, print, print_json};
+use crate::cli::output::{Failure, Format, print, print_json, printable};
 
 /// Arguments of `doctor`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
---home may be a node's. The first sentence says whether the cluster takes writes. \
+--home may be a node's. The first sentence says whether the cluster takes writes, and the last whether the home is protected against collusion. \
 Exits 0 when nothing is wrong, 2 when too few replicas reply to decide anything, and 5 for everything else \
 that needs attention. The report has none of the ledger's keys and values; organizations, sealed prefixes, versions and messages \
 of the replicas are in it.")]
@@ -44,7 +45,9 @@ impl Doctor {
         let at = usize::from(takes_writes != Some(true));
         findings.splice(at..at, survey.differences());
         findings.extend(survey.findings());
-        if takes_writes == Some(true) {
+        let protection = Protection::of(&client, rows);
+        findings.extend(protection.findings.iter().cloned());
+        if takes_writes == Some(true) && protection.can_be_served {
             findings.extend(went_back::check(rows, common).await);
             findings.extend(Box::pin(sealed::check(common)).await);
         }
@@ -55,6 +58,7 @@ impl Doctor {
             "healthy": healthy,
             "takes_writes": takes_writes,
             "governance": survey.json(),
+            "collusion": protection.to_json(),
             "findings": findings.iter().map(Finding::to_json).collect::<Vec<Value>>(),
         });
         if let Some(path) = &self.bundle {
@@ -70,7 +74,9 @@ impl Doctor {
         match common.format(Format::Simple) {
             Format::Json => print_json(&report)?,
             Format::Simple | Format::Table => {
-                print(text(&findings, takes_writes, rows.len()).as_bytes())?
+                let last = protection.sentence().filter(|_| genesis.faults().replicas_may_lie());
+                let last = last.map(|sentence| printable(&sentence) + "\n").unwrap_or_default();
+                print((text(&findings, takes_writes, rows.len()) + &last).as_bytes())?
             }
         }
         Ok(exit_code(&findings))

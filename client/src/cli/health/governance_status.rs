@@ -48,7 +48,7 @@ impl Survey {
         let mut survey = survey?;
         let mut asking = JoinSet::new();
         for learner in survey.admitted() {
-            let client = Client::connect_to_observer(
+            let client = Client::connect_for_status_of(
                 common.home_of_client_or_node()?,
                 learner.member.clone(),
             )?;

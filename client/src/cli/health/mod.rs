@@ -4,6 +4,7 @@ pub(crate) mod connectivity;
 pub(crate) mod doctor;
 pub(crate) mod findings;
 pub(crate) mod governance_status;
+mod protection;
 mod refusal;
 mod sealed;
 pub(crate) mod status;

@@ -2,8 +2,10 @@
 
 use clap::Args;
 use conclave_client_lib::browse::{Block, BlockRequest, BrowseError, Browser, Signer};
+use conclave_config::Attribution;
 use conclave_config::{ExitCode, date};
 use conclave_consensus::clients::account::Account;
+use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::common::wire;
@@ -59,7 +61,7 @@ impl BlockCommand {
         warn_of_suspects(&browser);
         print_aside(match common.format(Format::Table) {
             Format::Json => (as_json(&block, &browser).text() + "\n").into_bytes(),
-            Format::Simple | Format::Table => as_text(&block).into_bytes(),
+            Format::Simple | Format::Table => as_text(&block, browser.genesis()).into_bytes(),
         })
         .await?;
         Ok(ExitCode::Ok)
@@ -101,8 +103,9 @@ fn outcome(request: &BlockRequest) -> Option<Outcome> {
 
 pub(crate) fn as_json<'a>(block: &'a Block, browser: &Browser) -> BlockJson<'a> {
     let signer = |Signer { member, signature, .. }: &Signer| {
-        let (replica, organization) = (member.id.0, &member.organization);
-        json!({"replica": replica, "organization": organization, "signature": signature.to_string()})
+        let mut json = Attribution::of(member, browser.genesis()).to_json();
+        json["signature"] = signature.to_string().into();
+        json
     };
     let transaction = |request: &'a BlockRequest| {
         let mut object = Map::new();
@@ -129,7 +132,7 @@ pub(crate) fn as_json<'a>(block: &'a Block, browser: &Browser) -> BlockJson<'a> 
     BlockJson { fields, transactions: block.requests.iter().map(transaction).collect() }
 }
 
-fn as_text(block: &Block) -> String {
+fn as_text(block: &Block, genesis: &Genesis) -> String {
     let header = &block.header;
     let mut facts = Table::new(&[&format!("block {}", header.height), &block.mark.to_string()]);
     facts.row(["ledger time".to_owned(), date(header.timestamp)]);
@@ -138,8 +141,7 @@ fn as_text(block: &Block) -> String {
     let ends = if header.next_epoch == header.epoch { "" } else { ", which this block ends" };
     facts.row(["epoch".to_owned(), format!("{}{ends}", header.epoch)]);
     for Signer { member, .. } in &block.signers {
-        let signer = format!("replica {} of {}", member.id, member.organization);
-        facts.row(["signed by".to_owned(), signer]);
+        facts.row(["signed by".to_owned(), Attribution::of(member, genesis).to_string()]);
     }
     facts.row(["transactions".to_owned(), block.count.to_string()]);
     let mut text = facts.render();

@@ -2,8 +2,9 @@
 
 use conclave_client_lib::browse::{Author, BrowseError, Browser, Gap, Mark, Suspect};
 use conclave_client_lib::text::shown;
+use conclave_config::Attribution;
 use conclave_consensus::common::types::Sequence;
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 use std::path::Path;
 
 use crate::cli::common::{print_aside, run_blocking};
@@ -85,8 +86,9 @@ pub(crate) fn insert_author(object: &mut Map<String, Value>, author: &Author) {
 /// The replicas that were caught, as JSON.
 pub(crate) fn suspects_json(browser: &Browser) -> Value {
     let suspect = |Suspect { member, fault, .. }: &Suspect| {
-        let (replica, organization) = (member.id.0, &member.organization);
-        json!({"replica": replica, "organization": organization, "fault": fault})
+        let mut json = Attribution::of(member, browser.genesis()).to_json();
+        json["fault"] = fault.as_str().into();
+        json
     };
     browser.suspects().iter().map(suspect).collect()
 }

@@ -8,7 +8,7 @@ use conclave_client_lib::browse::{BrowseError, Browser};
 use conclave_client_lib::client::Client;
 use conclave_client_lib::text::shown;
 use conclave_config::home::node_config::{FILE_NAME, NodeConfig};
-use conclave_config::{ExitCode, Protocol, genesis};
+use conclave_config::{Attribution, ExitCode, Protocol, genesis};
 use conclave_consensus::agreement::evidence::{
     Accusation, EVIDENCE_BYTES_MAX, EvidenceFile, Proven,
 };
@@ -38,7 +38,7 @@ enum Action {
     List(List),
     /// Fetches an evidence file from the running replicas, and checks it
     Get(Get),
-    /// Checks an evidence file offline and names who is faulty; exits 0 only if it is proven
+    /// Checks an evidence file offline, and says who signed it and what follows; exits 0 only if it is proven
     Verify(Verify),
 }
 
@@ -86,12 +86,12 @@ impl Get {
     async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
         let client = common.connect()?;
         require_proofs(client.genesis(), "evidence")?;
-        let protocol = Protocol::of(client.genesis());
+        let genesis = client.genesis();
         let (file, proven) = closing(&client, self.fetch(&client, common)).await?;
         if write_out(&self.out, file.to_bytes()).await? {
             match common.format(Format::Simple) {
-                Format::Json => print_json(&as_json(protocol, &proven))?,
-                Format::Simple | Format::Table => table(protocol, &proven).print()?,
+                Format::Json => print_json(&as_json(genesis, &proven))?,
+                Format::Simple | Format::Table => table(genesis, &proven).print()?,
             }
         }
         Ok(ExitCode::Ok)
@@ -135,10 +135,9 @@ impl Verify {
     fn run(self, common: &Common) -> Result<ExitCode, Failure> {
         let genesis = genesis::load(&self.genesis)?;
         require_proofs(&genesis, "evidence")?;
-        let protocol = Protocol::of(&genesis);
         match (check(&self.file, &genesis), common.format(Format::Simple)) {
-            (Ok(proven), Format::Json) => print_json(&as_json(protocol, &proven))?,
-            (Ok(proven), Format::Simple | Format::Table) => table(protocol, &proven).print()?,
+            (Ok(proven), Format::Json) => print_json(&as_json(&genesis, &proven))?,
+            (Ok(proven), Format::Simple | Format::Table) => table(&genesis, &proven).print()?,
             (Err(failure), Format::Json) if failure.code == ExitCode::Error => {
                 print_json(&json!({"proven": false, "reason": failure.message}))?;
                 return Err(failure);
@@ -161,37 +160,50 @@ pub fn check(path: &Path, genesis: &Genesis) -> Result<Proven, Failure> {
     })
 }
 
-fn as_json(protocol: Protocol, proven: &Proven) -> Value {
-    let Proven { culprit, accusation } = proven;
+fn as_json(genesis: &Genesis, Proven { culprit, accusation }: &Proven) -> Value {
     let Accusation { epoch, kind, subject, .. } = accusation;
-    json!({
-        "proven": true,
-        "replica": culprit.id.0,
-        "organization": culprit.organization,
-        "statement": protocol.statement(accusation),
-        "type": protocol.message_name(*kind),
-        "epoch": epoch.0,
-        "view": subject.view.0,
-        "sequence": subject.sequence.0,
-    })
+    let protocol = Protocol::of(genesis);
+    let mut json = Attribution::of(culprit, genesis).to_json();
+    json["proven"] = true.into();
+    json["verdict"] = accusation.verdict().name().into();
+    json["statement"] = protocol.statement(accusation).into();
+    json["type"] = protocol.message_name(*kind).into();
+    json["epoch"] = epoch.0.into();
+    json["view"] = subject.view.0.into();
+    json["sequence"] = subject.sequence.0.into();
+    json
 }
 
-fn table(protocol: Protocol, proven: &Proven) -> Table {
-    let Proven { culprit, accusation } = proven;
+fn table(genesis: &Genesis, Proven { culprit, accusation }: &Proven) -> Table {
+    let (signer, verdict) = (Attribution::of(culprit, genesis), accusation.verdict());
+    let name = printable(signer.organization());
+    let (organization, verdict) = if signer.is_in_genesis() {
+        (name, verdict.to_string())
+    } else {
+        (
+            format!("- (not proven; the voters listed this key under the name {name})"),
+            format!("whoever has this key: {verdict}"),
+        )
+    };
     let mut table = Table::new(&["proven", "by this file"]);
-    table.row(["organization".to_owned(), printable(&culprit.organization)]);
+    table.row(["organization".to_owned(), organization]);
     table.row(["replica".to_owned(), culprit.id.to_string()]);
     table.row(["key".to_owned(), culprit.key.to_string()]);
-    table.row(["signed".to_owned(), protocol.statement(accusation)]);
+    table.row(["signed".to_owned(), Protocol::of(genesis).statement(accusation)]);
+    table.row(["verdict".to_owned(), verdict]);
     table
 }
 
-/// The organization of the accused replica, which may have left since.
-fn organization(epochs: &EpochChain, accusation: &Accusation) -> String {
+/// The accused replica, which may have left since.
+fn accused<'a>(
+    epochs: &'a EpochChain,
+    genesis: &'a Genesis,
+    accusation: &Accusation,
+) -> Option<Attribution<'a>> {
     #[expect(clippy::disallowed_methods, reason = "evidence accuses a key, and has no header")]
     let members = epochs.members_of(accusation.epoch).members();
-    let member = members.iter().find(|member| member.id == accusation.culprit);
-    member.map_or_else(|| "-".to_owned(), |member| member.organization.clone())
+    let member = members.iter().find(|member| member.id == accusation.culprit)?;
+    Some(Attribution::of(member, genesis))
 }
 
 /// Lists the evidence that the running replicas report.
@@ -216,12 +228,14 @@ async fn ask(common: &Common) -> Result<ExitCode, Failure> {
         return Err(Failure::new(ExitCode::Unreachable, message));
     }
     let members = &client.epochs();
+    let accused = |accusation| accused(members, client.genesis(), accusation);
     match common.format(Format::Table) {
         Format::Json => {
             let rows = held.iter().map(|(accusation, by)| {
                 json!({
                     "replica": accusation.culprit.0,
-                    "organization": organization(members, accusation),
+                    "organization": accused(accusation).map_or("-", |it| it.organization()),
+                    "in_genesis": accused(accusation).is_some_and(|it| it.is_in_genesis()),
                     "statement": protocol.statement(accusation),
                     "file": accusation.file_name(),
                     "held_by": by,
@@ -235,7 +249,7 @@ async fn ask(common: &Common) -> Result<ExitCode, Failure> {
             for (accusation, by) in &held {
                 let by: Vec<String> = by.iter().map(u16::to_string).collect();
                 table.row([
-                    printable(&organization(members, accusation)),
+                    accused(accusation).map_or_else(|| "-".to_owned(), |it| printable(&it.name())),
                     accusation.culprit.to_string(),
                     protocol.statement(accusation),
                     by.join(","),
@@ -295,7 +309,7 @@ fn list_files(
         Format::Json => {
             let rows = checked.iter().map(|(path, proven)| {
                 let mut row = match proven {
-                    Ok(proven) => as_json(protocol, proven),
+                    Ok(proven) => as_json(&genesis, proven),
                     Err(failure) => json!({"proven": false, "reason": failure.message}),
                 };
                 row["file"] = path.display().to_string().into();
@@ -304,19 +318,24 @@ fn list_files(
             print_json(&rows.collect::<Vec<_>>().into())?;
         }
         Format::Simple | Format::Table => {
-            let mut table = Table::new(&["organization", "replica", "signed", "file"]);
+            let mut table = Table::new(&["organization", "replica", "signed", "file", "verdict"]);
             for (path, proven) in &checked {
                 let file = printable(&path.display().to_string());
                 table.row(match proven {
                     Ok(Proven { culprit, accusation }) => [
-                        printable(&culprit.organization),
+                        printable(&Attribution::of(culprit, &genesis).name()),
                         culprit.id.to_string(),
                         protocol.statement(accusation),
                         file,
+                        accusation.verdict().to_string(),
                     ],
-                    Err(_) => {
-                        ["-".into(), "-".into(), "nothing: the file proves nothing".into(), file]
-                    }
+                    Err(_) => [
+                        "-".into(),
+                        "-".into(),
+                        "nothing: the file proves nothing".into(),
+                        file,
+                        "-".into(),
+                    ],
                 });
             }
             table.print()?;

@@ -1,11 +1,12 @@
 //! Verifies a receipt or a disclosure, and prints the facts that it proves.
 
 use conclave_client_lib::text::to_base64;
+use conclave_config::Attribution;
 use conclave_config::date;
 use conclave_consensus::clients::account::{self, Account};
 use conclave_consensus::clients::call_json::{bytes, merged};
 use conclave_consensus::clients::receipt::{
-    AnyReceipt, Disclosure, Facts, ReceiptError, RequestFacts, ValueFacts,
+    AnyReceipt, Demand, DemandError, EndorsedReceipt, Facts, RequestFacts, ValueFacts,
 };
 use conclave_consensus::common::membership::{Genesis, Member};
 use conclave_consensus::common::types::{Epoch, Sequence, Timestamp};
@@ -18,28 +19,32 @@ use crate::cli::common::found_json;
 use crate::cli::output::Table;
 
 /// A file that was verified.
-pub(crate) struct Verified {
-    /// The receipt, or the proof within the disclosure.
-    pub(crate) receipt: AnyReceipt,
+pub(crate) struct Verified<'a> {
+    pub(crate) file: EndorsedReceipt,
     pub(crate) facts: Facts,
-    /// The key and the plain value of a disclosure.
-    pub(crate) disclosed: Option<(Vec<u8>, Vec<u8>)>,
+    genesis: &'a Genesis,
 }
 
-impl Verified {
+impl<'a> Verified<'a> {
     /// Checks the text of a file, also against `pins`, which the caller has verified.
     pub(crate) fn of(
         text: &str,
-        genesis: &Genesis,
+        genesis: &'a Genesis,
         pins: &[AnyReceipt],
-    ) -> Result<Self, ReceiptError> {
-        let Some(disclosure) = Disclosure::from_json(text)? else {
-            let receipt = AnyReceipt::from_json(text)?;
-            return Ok(Self { facts: receipt.verify(genesis, pins)?, receipt, disclosed: None });
-        };
-        let facts = disclosure.verify(genesis, pins)?;
-        let Disclosure { proof, key, opening, .. } = disclosure;
-        Ok(Self { receipt: proof, facts, disclosed: Some((key, opening.value)) })
+        demand: &Demand,
+    ) -> Result<Self, DemandError> {
+        let file = EndorsedReceipt::from_json(text)?;
+        Ok(Self { facts: file.verify(genesis, pins, demand)?, file, genesis })
+    }
+
+    /// The key and the plain value of a disclosure.
+    pub(crate) fn disclosed(&self) -> Option<(&[u8], &[u8])> {
+        self.file.disclosure().map(|it| (&it.key[..], &it.opening.value[..]))
+    }
+
+    /// The replicas that have signed.
+    pub(crate) fn signers(&self) -> impl Iterator<Item = Attribution<'_>> {
+        Place::of(&self.facts).attested_by.iter().map(|it| Attribution::of(it, self.genesis))
     }
 }
 
@@ -49,7 +54,7 @@ pub(crate) struct Place<'a> {
     hash: Digest,
     epoch: Epoch,
     pub(crate) timestamp: Timestamp,
-    pub(crate) attested_by: &'a [Member],
+    attested_by: &'a [Member],
 }
 
 impl<'a> Place<'a> {
@@ -78,15 +83,15 @@ struct RequestJson {
 }
 
 /// The facts as JSON, on one line.
-pub(crate) fn as_json(Verified { facts, disclosed, .. }: &Verified) -> String {
+pub(crate) fn as_json(verified: &Verified<'_>) -> String {
+    let facts = &verified.facts;
     let mut json = match facts {
         Facts::Request(facts) => sender_json(facts),
         Facts::Value(facts) => found_json(&facts.key, facts.entry.as_ref()).into(),
     };
     let place = Place::of(facts);
-    let member = |it: &Member| json!({"replica": it.id.0, "organization": it.organization});
     json["proven"] = true.into();
-    if let Some((key, value)) = disclosed {
+    if let Some((key, value)) = verified.disclosed() {
         json["disclosed"] = merged([bytes("key", key), bytes("value", value)]);
     }
     json["height"] = place.height.0.into();
@@ -94,7 +99,7 @@ pub(crate) fn as_json(Verified { facts, disclosed, .. }: &Verified) -> String {
     json["epoch"] = place.epoch.0.into();
     json["timestamp_ms"] = place.timestamp.0.into();
     json["time"] = date(place.timestamp).into();
-    json["attested_by"] = place.attested_by.iter().map(member).collect();
+    json["attested_by"] = verified.signers().map(|it| it.to_json()).collect();
     let Facts::Request(RequestFacts { receipt, .. }) = facts else { return json.to_string() };
     let (body, outcome) = (&receipt.request.body, &receipt.outcome);
     let (summary, account) = (Summary::new(body, outcome), Account::new(body, outcome));
@@ -112,19 +117,24 @@ fn sender_json(RequestFacts { receipt, organization, application, .. }: &Request
 }
 
 /// The facts for people, with nothing left out.
-pub(crate) fn as_text(verified: &Verified) -> String {
-    let table = table(verified).render();
-    let Facts::Request(RequestFacts { receipt, .. }) = &verified.facts else { return table };
-    format!(
-        "{table}\n{}",
-        Account::new(&receipt.request.body, &receipt.outcome).outline(usize::MAX)
-    )
+pub(crate) fn as_text(verified: &Verified<'_>) -> String {
+    let (table, account) = (table(verified).render(), account(verified));
+    if account.is_empty() { table } else { format!("{table}\n{account}") }
 }
 
-fn table(Verified { facts, disclosed, .. }: &Verified) -> Table {
+/// The request and its result for people; empty for the proof of a value.
+pub(super) fn account(verified: &Verified<'_>) -> String {
+    let Facts::Request(RequestFacts { receipt, .. }) = &verified.facts else {
+        return String::new();
+    };
+    Account::new(&receipt.request.body, &receipt.outcome).outline(usize::MAX)
+}
+
+fn table(verified: &Verified<'_>) -> Table {
+    let facts = &verified.facts;
     let mut table = Table::new(&["proven", "by this receipt"]);
     let mut row = |name: &str, text: String| table.row([name.to_owned(), text]);
-    if let Some((key, value)) = disclosed {
+    if let Some((key, value)) = verified.disclosed() {
         bytes_row("disclosed key", key, &mut row);
         bytes_row("disclosed value", value, &mut row);
     }
@@ -136,8 +146,8 @@ fn table(Verified { facts, disclosed, .. }: &Verified) -> Table {
     row("height", place.height.to_string());
     row("block", place.hash.to_string());
     row("ledger time", date(place.timestamp));
-    for member in place.attested_by {
-        row("attested by", format!("replica {} of {}", member.id, member.organization));
+    for signer in verified.signers() {
+        row("attested by", signer.to_string());
     }
     table
 }

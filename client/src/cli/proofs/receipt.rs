@@ -4,21 +4,21 @@ use clap::{Args, Subcommand};
 use conclave_client_lib::text::parse_duration;
 use conclave_config::{ExitCode, date, genesis};
 use conclave_consensus::clients::receipt::{
-    AnyReceipt, Facts, RECEIPT_BYTES_MAX, Receipt, ReceiptError, VerifiedReceipt,
+    AnyReceipt, Demand, Facts, Receipt, SignerCount, VerifiedReceipt,
 };
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::types::Timestamp;
 use serde_json::json;
-use std::fs::File;
-use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
 use super::facts::{self, Place, Verified};
+use super::receipt_check::Check;
+use super::receipt_endorse::Endorse;
 use super::receipt_get::GetReceipt;
+use super::receipt_reading::{demand, not_proven, verify};
 use crate::cli::common::{Common, require_proofs};
-use crate::cli::import::decode;
-use crate::cli::output::{Failure, Format, print, print_json, warn};
+use crate::cli::output::{Failure, Format, print, print_json};
 
 /// Arguments of `receipt`.
 #[derive(Debug, Args)]
@@ -33,6 +33,10 @@ enum Action {
     Get(GetReceipt),
     /// Checks a receipt or a disclosure offline; exits 0 only if it proves what it says
     Verify(Verify),
+    /// Adds the attestations of all voters to a receipt, for a verifier that demands more signers
+    Endorse(Endorse),
+    /// Asks your own replica about a receipt; exits 0 if it confirms it, 1 if it has another block, 2 if it cannot tell
+    Check(Check),
 }
 
 #[derive(Debug, Args)]
@@ -48,12 +52,20 @@ struct Verify {
     /// Refuses a receipt whose block is older than this, by this machine's clock: 30s, 5m
     #[arg(long, value_parser = parse_duration, value_name = "DURATION")]
     max_age: Option<Duration>,
+    /// Refuses a receipt that fewer voters have signed: quorum or all
+    #[arg(long, value_name = "COUNT")]
+    signers: Option<SignerCount>,
+    /// Refuses a receipt that this organization of the genesis, or this public key, has not signed
+    #[arg(long, value_name = "SIGNER")]
+    signed_by: Vec<String>,
 }
 
 impl ReceiptCommand {
     pub(crate) fn run(self, common: &Common) -> Result<ExitCode, Failure> {
         let verify = match self.action {
             Action::Get(get) => return common.block_on(get.run(common)),
+            Action::Endorse(endorse) => return common.block_on(endorse.run(common)),
+            Action::Check(check) => return common.block_on(check.run(common)),
             Action::Verify(verify) => verify,
         };
         let genesis = genesis::load(&verify.genesis)?;
@@ -74,9 +86,11 @@ impl ReceiptCommand {
 }
 
 impl Verify {
-    fn check(&self, genesis: &Genesis) -> Result<Verified, Failure> {
+    fn check<'a>(&self, genesis: &'a Genesis) -> Result<Verified<'a>, Failure> {
+        let demand = demand(self.signers, &self.signed_by, genesis)
+            .map_err(|error| Failure::invalid(error.to_string()))?;
         let pins: Result<Vec<_>, _> = self.pin.iter().map(|path| read_pin(path, genesis)).collect();
-        let verified = verify(&self.receipt, genesis, &pins?)?;
+        let verified = verify(&self.receipt, genesis, &pins?, &demand)?;
         let now = UNIX_EPOCH.elapsed().unwrap_or_default();
         let window = Duration::from_millis(genesis.limits.clock_window_ms);
         let time = Place::of(&verified.facts).timestamp;
@@ -109,46 +123,15 @@ fn fault_of_age(
 /// Reads the receipt of a request and checks all of it, also against the receipts in `pins`.
 pub fn check(path: &Path, genesis: &Genesis, pins: &[Receipt]) -> Result<VerifiedReceipt, Failure> {
     let pins = Vec::from_iter(pins.iter().cloned().map(AnyReceipt::Attested));
-    match verify(path, genesis, &pins)?.facts {
+    match verify(path, genesis, &pins, &Demand::default())?.facts {
         Facts::Request(facts) => Ok(facts.receipt),
         Facts::Value(_) => Err(not_proven(path, "it has a value, and no request")),
     }
 }
 
-fn verify(path: &Path, genesis: &Genesis, pins: &[AnyReceipt]) -> Result<Verified, Failure> {
-    let verified =
-        Verified::of(&read_text(path)?, genesis, pins).map_err(|error| not_proven(path, error))?;
-    if let Some(end) = pins.iter().find_map(|pin| verified.receipt.signers_replaced_at(pin)) {
-        warn(&format!(
-            "the voters that signed this receipt changed in block {}, at {}; it is only as safe as their old keys",
-            end.height,
-            date(end.timestamp)
-        ));
-    }
-    Ok(verified)
-}
-
 /// Reads a pin and verifies it, because a damaged pin could let a forged receipt pass.
 fn read_pin(path: &Path, genesis: &Genesis) -> Result<AnyReceipt, Failure> {
-    verify(path, genesis, &[]).map(|pin| pin.receipt)
-}
-
-pub(super) fn not_proven(path: &Path, reason: impl std::fmt::Display) -> Failure {
-    Failure::new(ExitCode::Error, format!("{} proves nothing: {reason}", path.display()))
-}
-
-pub(super) fn read_text(path: &Path) -> Result<String, Failure> {
-    let failed = |error| Failure::file("read", path, &error);
-    let mut bytes = Vec::new();
-    let file = File::open(path).map_err(failed)?;
-    file.take(RECEIPT_BYTES_MAX as u64 + 1).read_to_end(&mut bytes).map_err(failed)?;
-    if bytes.len() > RECEIPT_BYTES_MAX {
-        return Err(not_proven(
-            path,
-            ReceiptError::Text(format!("longer than {RECEIPT_BYTES_MAX} bytes")),
-        ));
-    }
-    decode(&bytes).map_err(|_| not_proven(path, "it is not text"))
+    verify(path, genesis, &[], &Demand::default()).map(|pin| pin.file.receipt().clone())
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::PathBuf;
 
-use super::receipt::{not_proven, read_text};
+use super::receipt_reading::{not_proven, read_text};
 use crate::cli::common::{Common, require_proofs};
 use crate::cli::output::{Failure, Format, Table, print, print_json, warn};
 

@@ -40,8 +40,12 @@ impl Feed {
                 && let Ok(rows) = client.detailed_status(STATUS_TIMEOUT).await
             {
                 let cluster = Cluster::now(client.genesis(), &rows);
-                let picture =
-                    picture(&client.genesis().name, &cluster, &self.liars.hear(&rows), height);
+                let picture = picture(
+                    &client.genesis().name,
+                    &cluster,
+                    &self.liars.hear(&rows, client.genesis()),
+                    height,
+                );
                 if std::mem::replace(&mut height, cluster.height()) != height {
                     // A status proves nothing. If the client is closed, the next one fails too.
                     client.read_height().await;

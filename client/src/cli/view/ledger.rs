@@ -11,6 +11,7 @@ use conclave_client_lib::browse::{
 };
 use conclave_client_lib::sealing::Protection;
 use conclave_client_lib::text::{escaped, printable};
+use conclave_config::Attribution;
 use conclave_consensus::clients::receipt::application_words;
 use conclave_consensus::common::message::SignedRequest;
 use conclave_consensus::common::types::Sequence;
@@ -155,7 +156,7 @@ async fn block(State(site): State<Site>, Json(asked): Json<BlockPage>) -> Reply 
     let height = Sequence(asked.height.parse().map_err(not_a_height)?);
     let mut browser = Browser::open(&site.client).await?;
     let block = browser.block(height, asked.from, PAGE.into()).await?;
-    let signer = |Signer { member, signature, .. }: &Signer| json!({"organization": member.organization, "signature": signature.to_string()});
+    let signer = |Signer { member, signature, .. }: &Signer| json!({"organization": Attribution::of(member, browser.genesis()).name(), "signature": signature.to_string()});
     let key = from_id(&asked.key);
     let transactions =
         block.requests.iter().map(|request| transaction_json(request, block.mark, &key));

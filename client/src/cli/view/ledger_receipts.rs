@@ -6,6 +6,7 @@ use axum::routing::post;
 use axum::{Json, Router};
 use conclave_client_lib::browse::{Browser, ReceiptVersion};
 use conclave_consensus::clients::account::Account;
+use conclave_consensus::clients::receipt::Demand;
 use conclave_consensus::clients::receipt::{Facts, RECEIPT_BYTES_MAX, Receipt, RequestFacts};
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::execution::kv::{KeyChange, changes};
@@ -54,13 +55,13 @@ async fn check(State(site): State<Site>, body: Body) -> Reply {
 fn verdict(bytes: &[u8], genesis: &Genesis) -> Result<Value, Problem> {
     let file = decode(bytes).ok().filter(|text| text.contains("conclave receipt"));
     let file = file.ok_or("this file is not a receipt")?;
-    let verified = match Verified::of(&file, genesis, &[]) {
+    let verified = match Verified::of(&file, genesis, &[], &Demand::default()) {
         Ok(verified) => verified,
         Err(error) => {
             return Ok(json!({"genuine": false, "reason": words(&error.to_string())}));
         }
     };
-    let Verified { receipt, facts, disclosed } = &verified;
+    let (receipt, facts) = (verified.file.receipt(), &verified.facts);
     let mut verdict = match facts {
         Facts::Request(facts) => request_json(facts, receipt.request().expect("it proves one")),
         Facts::Value(facts) => {
@@ -68,7 +69,7 @@ fn verdict(bytes: &[u8], genesis: &Genesis) -> Result<Value, Problem> {
             json!({"state": {"key": text(&facts.key), "value": value}})
         }
     };
-    if let Some((key, value)) = disclosed {
+    if let Some((key, value)) = verified.disclosed() {
         verdict["disclosed"] = json!({"key": text(key), "value": text(value)});
     }
     let place = Place::of(facts);
@@ -76,7 +77,8 @@ fn verdict(bytes: &[u8], genesis: &Genesis) -> Result<Value, Problem> {
     verdict["account"] = facts::as_text(&verified).into();
     verdict["height"] = place.height.0.into();
     verdict["time_ms"] = place.timestamp.0.into();
-    verdict["attested_by"] = place.attested_by.iter().map(|it| it.organization.as_str()).collect();
+    verdict["attested_by"] =
+        verified.signers().map(|it| it.is_in_genesis().then(|| it.organization())).collect();
     Ok(verdict)
 }
 

@@ -1,11 +1,14 @@
 //! Turns the replicas' accusations into proofs. An accusation is only a replica's word, so the page calls nobody a liar
-//! before this client has fetched and verified an evidence file.
+//! before this client has fetched and verified an evidence file. Even then it does so only if the [`Verdict`] is "guilty", and
+//! the genesis gives the key to that organization.
 
 use conclave_client_lib::browse::Browser;
 use conclave_client_lib::client::{Client, DetailedStatus};
 use conclave_client_lib::text::to_base64;
-use conclave_config::Protocol;
-use conclave_consensus::agreement::evidence::{Accusation, EvidenceFile, Proven, SignedBody};
+use conclave_config::{Attribution, Protocol};
+use conclave_consensus::agreement::evidence::{
+    Accusation, EvidenceFile, Proven, SignedBody, Verdict,
+};
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::message::{Attestation, kind};
 use conclave_consensus::common::types::ReplicaId;
@@ -28,19 +31,26 @@ pub(super) struct Liars {
     /// The accusations against members that have no proof yet, those that most replicas make first.
     open: Mutex<Vec<Accusation>>,
     accused: Notify,
-    /// One file for each liar.
-    files: Mutex<BTreeMap<ReplicaId, EvidenceFile>>,
+    /// One file for each replica, and what it proves.
+    files: Mutex<BTreeMap<ReplicaId, (EvidenceFile, Proven)>>,
 }
 
+/// The replicas against which a file was verified, each with whether it proves that their organization lied.
+pub(super) type Proofs = BTreeMap<ReplicaId, bool>;
+
 impl Liars {
-    /// Takes the accusations from the replicas' status, and returns the replicas that are proven to have lied.
-    pub(super) fn hear(&self, rows: &[DetailedStatus]) -> BTreeSet<ReplicaId> {
-        let proven: BTreeSet<ReplicaId> = self.files.lock().keys().copied().collect();
-        let is_open =
-            |id| !proven.contains(&id) && rows.iter().any(|row| row.replica.member.id == id);
+    /// Takes the accusations from the replicas' status, and returns what is proven so far.
+    pub(super) fn hear(&self, rows: &[DetailedStatus], genesis: &Genesis) -> Proofs {
+        let files = self.files.lock();
+        let is_guilty = |accusation: &Accusation| accusation.verdict() == Verdict::Guilty;
+        let is_open = |it: &Accusation| {
+            let held = files.get(&it.culprit).map(|(_, proven)| &proven.accusation);
+            held.is_none_or(|held| is_guilty(it) && !is_guilty(held))
+                && rows.iter().any(|row| row.replica.member.id == it.culprit)
+        };
         let mut accusers: BTreeMap<&Accusation, usize> = BTreeMap::new();
         for status in rows.iter().filter_map(|row| row.replica.status.as_ref().ok()) {
-            let open = status.accusations.iter().filter(|it| is_open(it.culprit));
+            let open = status.accusations.iter().filter(|it| is_open(it));
             for accusation in open.collect::<BTreeSet<_>>() {
                 *accusers.entry(accusation).or_default() += 1;
             }
@@ -49,7 +59,13 @@ impl Liars {
         open.sort_by_key(|(_, accusers)| Reverse(*accusers));
         *self.open.lock() = open.into_iter().map(|(accusation, _)| accusation.clone()).collect();
         self.accused.notify_one();
-        proven
+        let proofs = rows.iter().map(|row| &row.replica.member).filter_map(|member| {
+            let (_, Proven { culprit, accusation }) = files.get(&member.id)?;
+            let signer = Attribution::of(culprit, genesis);
+            let is_theirs = signer.is_in_genesis() && signer.organization() == member.organization;
+            Some((member.id, is_theirs && is_guilty(accusation)))
+        });
+        proofs.collect()
     }
 
     /// Tries one open accusation after each call of [`Self::hear`]. Never returns.
@@ -61,7 +77,7 @@ impl Liars {
             let Some(accusation) = next else { continue };
             match async { Browser::open(client).await?.evidence(&accusation).await }.await {
                 Ok((file, proven)) => {
-                    self.files.lock().entry(proven.culprit.id).or_insert(file);
+                    self.files.lock().insert(proven.culprit.id, (file, proven));
                     failures = 0;
                 }
                 Err(_) => {
@@ -74,15 +90,17 @@ impl Liars {
 
     /// Verifies the file against a replica once more, and describes it for the page.
     pub(super) fn proof(&self, replica: ReplicaId, genesis: &Genesis) -> Result<Value, String> {
-        let file = self.files.lock().get(&replica).cloned();
+        let file = self.files.lock().get(&replica).map(|(file, _)| file.clone());
         let file = file.ok_or_else(|| format!("there is no proof against replica {replica}"))?;
         let Proven { culprit, accusation } =
             file.verify(genesis).map_err(|error| error.to_string())?;
-        let protocol = Protocol::of(genesis);
+        let (protocol, signer) = (Protocol::of(genesis), Attribution::of(&culprit, genesis));
         let statement = |it: &SignedBody| json!({ "content": content(accusation.kind, &it.body), "signature": it.signature.to_string() });
         Ok(json!({
             "replica": replica.0,
-            "organization": culprit.organization,
+            "organization": signer.organization(),
+            "in_genesis": signer.is_in_genesis(),
+            "verdict": accusation.verdict().to_string(),
             "key": culprit.key.to_string(),
             "type": protocol.message_name(accusation.kind),
             "turn": protocol.view_or_term(),
@@ -116,8 +134,10 @@ fn content(kind: u8, body: &[u8]) -> String {
 mod tests {
     use super::*;
     use crate::cli::health::findings::tests::healthy;
-    use conclave_consensus::agreement::evidence::Subject;
+    use conclave_consensus::agreement::evidence::{Evidence, Subject};
+    use conclave_consensus::common::membership::{Limits, Member, Membership};
     use conclave_consensus::common::types::{Epoch, Sequence, View};
+    use conclave_crypto::{Digest, PublicKey, SecretKey, Signature};
 
     #[test]
     fn an_accusation_marks_nobody_and_the_one_that_most_replicas_make_is_tried_first() {
@@ -134,7 +154,39 @@ mod tests {
             row.replica.status.as_mut().unwrap().accusations = accusations;
         }
         let liars = Liars::default();
-        assert_eq!(liars.hear(&rows), BTreeSet::new());
+        assert_eq!(liars.hear(&rows, &genesis_of(&rows)), Proofs::new());
         assert_eq!(*liars.open.lock(), [against(3), against(0)]);
+    }
+
+    #[test]
+    fn only_a_guilty_key_of_the_genesis_makes_its_organization_a_liar() {
+        let rows = healthy(100);
+        let lied = |kind, key: Option<PublicKey>| {
+            let member = rows[3].replica.member.clone();
+            let culprit = Member { key: key.unwrap_or(member.key), ..member };
+            let any = || (Vec::new(), Signature::from([0; 64]));
+            let evidence = Evidence::contradiction(culprit.id, Epoch(0), kind, any(), any());
+            let accusation =
+                Accusation::of(&evidence, Subject { view: View(0), sequence: Sequence(7) });
+            let file = EvidenceFile { cluster: Digest::ZERO, evidence, epochs: Vec::new() };
+            let liars = Liars::default();
+            liars.files.lock().insert(culprit.id, (file, Proven { culprit, accusation }));
+            liars.hear(&rows, &genesis_of(&rows))[&ReplicaId(3)]
+        };
+        assert!(lied(kind::COMMIT, None));
+        assert!(!lied(kind::CHECKPOINT, None));
+        assert!(!lied(kind::COMMIT, Some(SecretKey::generate().public())));
+    }
+
+    fn genesis_of(rows: &[DetailedStatus]) -> Genesis {
+        let members = rows.iter().map(|row| row.replica.member.clone()).collect();
+        Genesis {
+            name: "trade".into(),
+            protocol: "pbft".into(),
+            limits: Limits::default(),
+            organizations: Vec::new(),
+            membership: Membership { epoch: Epoch(0), first: 0, members },
+            clients: Vec::new(),
+        }
     }
 }

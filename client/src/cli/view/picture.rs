@@ -1,5 +1,6 @@
 //! Combines the replicas' status into one picture: a JSON document with the verdict, the ring and the charts' figures.
 
+use super::liars::Proofs;
 use conclave_client_lib::client::DetailedStatus;
 use conclave_consensus::clients::frames::client_wire::NodeStatus;
 use conclave_consensus::common::roster::Stage;
@@ -38,7 +39,7 @@ enum State {
 pub(super) fn picture(
     name: &str,
     cluster: &Cluster<'_>,
-    liars: &BTreeSet<ReplicaId>,
+    proofs: &Proofs,
     height_before: u64,
 ) -> Value {
     let diagnosis = examine(cluster);
@@ -47,7 +48,7 @@ pub(super) fn picture(
     let connected = Connectivity::new(cluster.rows, faults).group(|_, status| status.engine.normal);
     let voting = states.iter().filter(|state| **state == State::Voting).count();
     let replicas =
-        cluster.rows.iter().zip(states).map(|(row, state)| replica(cluster, row, state, liars));
+        cluster.rows.iter().zip(states).map(|(row, state)| replica(cluster, row, state, proofs));
     let leading = leading(cluster);
     json!({
         "name": name,
@@ -92,12 +93,7 @@ fn status(row: &DetailedStatus) -> Option<&NodeStatus> {
     row.replica.status.as_deref().ok()
 }
 
-fn replica(
-    cluster: &Cluster<'_>,
-    row: &DetailedStatus,
-    state: State,
-    liars: &BTreeSet<ReplicaId>,
-) -> Value {
+fn replica(cluster: &Cluster<'_>, row: &DetailedStatus, state: State, proofs: &Proofs) -> Value {
     let member = &row.replica.member;
     let accuses = |other: &&DetailedStatus| {
         let mut accusations = status(other).into_iter().flat_map(|status| &status.accusations);
@@ -110,7 +106,8 @@ fn replica(
         "role": status(row).map(|status| printable_start(&status.engine.role, ROLE_MAX)),
         "unlinked": unlinked(cluster, row),
         "accusers": cluster.rows.iter().filter(accuses).count(),
-        "lied": liars.contains(&member.id),
+        "has_proof": proofs.contains_key(&member.id),
+        "lied": proofs.get(&member.id) == Some(&true),
         "writes": row.details.as_ref().and_then(|details| details.writes),
     })
 }
@@ -181,7 +178,7 @@ mod tests {
         picture(
             "test",
             &Cluster { rows, sizes, protocol, window: None, now_ms: 0 },
-            &BTreeSet::new(),
+            &Proofs::new(),
             100,
         )
     }

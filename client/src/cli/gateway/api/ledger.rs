@@ -1,8 +1,10 @@
 //! The routes of histories, blocks, receipts and proofs. Their JSON is that of the commands.
 
+use crate::cli::proofs::facts::Verified;
 use bytes::Bytes;
 use conclave_client_lib::browse::{Browser, HistoryCursor, HistoryOptions, ReceiptVersion};
 use conclave_consensus::clients::receipt::AnyReceipt;
+use conclave_consensus::clients::receipt::Demand;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::sessions::RequestPosition;
 use serde::de::IgnoredAny;
@@ -97,7 +99,24 @@ impl Api {
         Ok(AnyReceipt::Value(Browser::open(&self.client).await?.value_proof(&key).await?).to_json())
     }
 
-    pub(super) async fn verify(&self, file: Bytes) -> Result<String, Problem> {
+    pub(super) async fn verify(&self, file: Bytes, demand: Demand) -> Result<String, Problem> {
+        self.verified(file, demand, |verified| facts::as_json(&verified)).await
+    }
+
+    pub(super) async fn endorse(&self, file: Bytes) -> Result<String, Problem> {
+        let _turn = self.proving.acquire().await;
+        let mut file = self.verified(file, Demand::default(), |verified| verified.file).await?;
+        Browser::open(&self.client).await?.endorse(&mut file).await?;
+        Ok(file.to_json())
+    }
+
+    /// Verifies a file, and returns what `take` makes of it.
+    async fn verified<T: Send + 'static>(
+        &self,
+        file: Bytes,
+        demand: Demand,
+        take: fn(Verified<'_>) -> T,
+    ) -> Result<T, Problem> {
         self.require_proofs("receipts")?;
         let (turn, client) = (Arc::clone(&self.large).acquire_owned().await, self.client.clone());
         // A large file takes a while, and this thread serves all connections.
@@ -108,8 +127,8 @@ impl Api {
             serde_json::from_str::<IgnoredAny>(&text).map_err(|error| {
                 Cause::Malformed.because(format!("the body is not JSON: {error}"))
             })?;
-            let verified = facts::Verified::of(&text, client.genesis(), &[]);
-            Ok(facts::as_json(&verified.map_err(|error| Cause::NotProven.because(error))?))
+            let verified = Verified::of(&text, client.genesis(), &[], &demand);
+            Ok(take(verified.map_err(|error| Cause::NotProven.because(error))?))
         });
         verified.await.map_err(|error| Cause::Unavailable.because(error))?
     }

@@ -7,6 +7,7 @@ mod parameters;
 mod problem;
 mod sealed;
 
+use crate::cli::proofs::receipt_reading::demand;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use bytes::Bytes;
@@ -62,7 +63,7 @@ impl OwnRoutes for Api {
         let found = self.find(&segments, head);
         let method = if matches!(
             segments[..],
-            ["applications", _, "call" | "query"] | ["verify" | "wrap" | "open"]
+            ["applications", _, "call" | "query"] | ["verify" | "endorse" | "wrap" | "open"]
         ) {
             "POST"
         } else {
@@ -149,9 +150,18 @@ impl Api {
                 let key = query.key()?;
                 reading("proof", |_| self.proof(key))
             }
-            ["verify"] => Route {
+            ["verify"] => {
+                let count = query.parsed("signers", "quorum or all", |text| text.parse().ok())?;
+                let demand = demand(count, &query.texts("signed_by")?, self.client.genesis())
+                    .map_err(|error| Cause::Malformed.because(error))?;
+                Route {
+                    body_bytes_max: RECEIPT_BYTES_MAX,
+                    ..reading("verify", |file| self.verify(file, demand))
+                }
+            }
+            ["endorse"] => Route {
                 body_bytes_max: RECEIPT_BYTES_MAX,
-                ..reading("verify", |file| self.verify(file))
+                ..reading("endorse", |file| self.endorse(file))
             },
             _ => {
                 return Err(Cause::NotFound

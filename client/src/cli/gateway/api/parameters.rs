@@ -32,6 +32,12 @@ impl<'a> Parameters<'a> {
         self.parsed(name, "UTF-8", decode)?.ok_or_else(missing)
     }
 
+    /// A parameter that may be repeated.
+    pub(super) fn texts(&mut self, name: &str) -> Result<Vec<String>, Problem> {
+        let count = self.0.iter().filter(|(found, _)| *found == name).count();
+        (0..count).map(|_| self.text(name)).collect()
+    }
+
     pub(super) fn flag(&mut self, name: &str) -> Result<bool, Problem> {
         Ok(self.parsed(name, "true or false", |text| text.parse().ok())?.unwrap_or(false))
     }

@@ -16,6 +16,7 @@ use conclave_consensus::clients::frames::client_wire::{NodeStatus, StatusDetails
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::quorum::{Faults, Quorums};
 use conclave_consensus::common::types::ReplicaId;
+use conclave_consensus::common::types::Sequence;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -340,15 +341,33 @@ fn not_voting(cluster: &Cluster<'_>, has_groups: bool) -> Vec<Finding> {
 /// Reports replicas whose ledgers are far behind.
 fn behind(cluster: &Cluster<'_>) -> Vec<Finding> {
     let height = cluster.height();
-    let late =
-        cluster.answers().filter(|(_, status)| status.height.0.saturating_add(BEHIND) < height);
-    late.map(|(row, status)| Finding {
-        severity: Severity::Impaired,
-        condition: "replica-behind",
-        problem: format!("{} is {} blocks behind.", name(row), height - status.height.0),
-        advice: "It fetches them by itself; if the number grows, its processor, disk or network is too slow.".into(),
-    })
-    .collect()
+    let finding = |(row, status): (&DetailedStatus, &NodeStatus)| {
+        let blocks = height.saturating_sub(status.height.0);
+        if blocks > 0 && is_stranded(cluster, row, status.height) {
+            return Some(Finding {
+                severity: Severity::Impaired,
+                condition: "independent-replica-stranded",
+                problem: format!("{} is independent, and stays {blocks} blocks behind, because the others no longer have block {}.", name(row), status.height.next()),
+                advice: "Start it once with CONCLAVE_NODE_INDEPENDENT=false, by which it trusts their state.".into(),
+            });
+        }
+        (blocks > BEHIND).then(|| Finding {
+            severity: Severity::Impaired,
+            condition: "replica-behind",
+            problem: format!("{} is {blocks} blocks behind.", name(row)),
+            advice: "It fetches them by itself; if the number grows, its processor, disk or network is too slow.".into(),
+        })
+    };
+    cluster.answers().filter_map(finding).collect()
+}
+
+/// Whether this replica takes no state from its peers, and none that is ahead of it has the next block.
+fn is_stranded(cluster: &Cluster<'_>, row: &DetailedStatus, height: Sequence) -> bool {
+    let lacks_next =
+        |details: &StatusDetails| details.floor.max(details.first_block) > Some(height.next());
+    let mut ahead = cluster.answers().filter(|(_, status)| status.height > height);
+    row.details.as_ref().is_some_and(|it| it.independent)
+        && ahead.all(|(other, _)| other.details.as_ref().is_some_and(lacks_next))
 }
 
 /// Reports replicas that answer this client but have no connection with others that do.
@@ -418,11 +437,11 @@ fn accused(cluster: &Cluster<'_>) -> Vec<Finding> {
             severity: Severity::Impaired,
             condition: "evidence",
             problem: format!(
-                "{} signed what no correct replica signs, according to {}.",
+                "{} signed what needs an explanation, according to {}.",
                 name(culprit),
                 names(held)
             ),
-            advice: "`conclave evidence list` has the proof; until it is explained, count that replica as one of those that may fail.".into(),
+            advice: "`conclave evidence get` fetches the proof, and says whose key signed and what follows; until it is explained, count that replica as one of those that may fail.".into(),
         })
         .collect()
 }
@@ -511,8 +530,7 @@ pub(crate) mod tests {
     use super::*;
     use crate::cli::health::status::tests::row;
     use conclave_consensus::agreement::evidence::{Accusation, Subject};
-    use conclave_consensus::clients::frames::client_wire::StatusDetails;
-    use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, View};
+    use conclave_consensus::common::types::{Epoch, ReplicaId, View};
 
     /// Four replicas that work together.
     pub(in crate::cli) fn healthy(height: u64) -> Vec<DetailedStatus> {
@@ -683,6 +701,21 @@ pub(crate) mod tests {
         let (conditions, text) = found(&rows);
         assert_eq!(conditions, ["checkpoints-late"]);
         assert!(text.contains("250 blocks old") && text.contains("at 256"), "{text}");
+    }
+
+    #[test]
+    fn an_independent_replica_is_stranded_once_no_peer_has_its_next_block() {
+        let mut rows = healthy(1000);
+        said(&mut rows[3]).height = Sequence(900);
+        rows[3].details.get_or_insert_default().independent = true;
+        let is_stranded =
+            |rows: &[DetailedStatus]| found(rows).0.contains(&"independent-replica-stranded");
+        for (id, floor) in [(0, 950), (1, 950), (2, 901)] {
+            rows[id].details.get_or_insert_default().floor = Some(Sequence(floor));
+        }
+        assert!(!is_stranded(&rows));
+        rows[2].details.get_or_insert_default().floor = Some(Sequence(902));
+        assert!(is_stranded(&rows));
     }
 
     #[test]

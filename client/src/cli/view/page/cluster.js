@@ -32,7 +32,7 @@ function create() {
     const [headline, text] = sentences(picture);
     head.show(headline, text);
     advice.hidden = picture.findings.length === 0;
-    proofs.hidden = !picture.replicas.some(replica => replica.lied);
+    proofs.hidden = !picture.replicas.some(replica => replica.has_proof);
     for (const part of [...upper, ...lower]) part.show(picture);
     foot.show(picture, "conclave status");
   }
@@ -46,12 +46,12 @@ function create() {
 }
 
 function openProofs({ replicas }) {
-  const cards = replicas.filter(replica => replica.lied).map(replica => {
+  const cards = replicas.filter(replica => replica.has_proof).map(replica => {
     const { element, show } = proof();
     show(replica);
     return element;
   });
-  openDialog("Its own signatures prove the lie", cards);
+  openDialog("What the signatures prove", cards);
 }
 
 /** Asks for a key and a value, writes them, and passes the server's reply on. */

@@ -76,7 +76,7 @@ export function receiptCard() {
 
 function contents(checked) {
   const { state, disclosed, time_ms, attested_by } = checked;
-  const witnesses = attested_by.length > 2 ? `${attested_by.length} replicas` : foreign(attested_by.map(it => cut(it, 24)).join(" and "));
+  const witnesses = attested_by.length > 2 || attested_by.includes(null) ? `${attested_by.length} replicas` : foreign(attested_by.map(it => cut(it, 24)).join(" and "));
   const what = state ? held(disclosed ?? state) : asked(disclosed ? { ...checked, call: null, first: disclosed } : checked);
   return [...what, ` on ${day(time_ms, "long")} at ${clock(time_ms)}. `, witnesses, " attest it."];
 }

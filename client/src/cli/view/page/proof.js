@@ -6,7 +6,7 @@ import { card, mark } from "./frame.js";
 import { hash, number } from "./words.js";
 
 const PER_TURN = "A correct replica signs only one such message for each block and turn.";
-const PER_BLOCK = "A correct replica signs only one such message for each block.";
+const PER_BLOCK = "A correct replica signs a second one only after its ledger was replaced.";
 const PER_VIEW = "A correct replica signs only one such message for each turn.";
 const UNSIGNED = "It proposes a request that its client never signed.";
 
@@ -54,8 +54,10 @@ export function proof() {
       () => fill(result, mark("proven", `Checked again at ${new Date().toLocaleTimeString("en-GB")}.`)),
       error => fill(result, error.message));
     const save = () => download(found.file_name, Uint8Array.from(atob(found.file), it => it.charCodeAt(0)));
+    const matches = isPair ? "Both signatures match" : "The signature matches";
+    const whose = found.in_genesis ? "the replica’s key" : ["a key that the voters listed under the name ", foreign(found.organization)];
     fill(foot,
-      h("div", h("b", `${isPair ? "Both signatures match" : "The signature matches"} the replica’s key.`), h("br"), result),
+      h("div", h("b", `${matches} `, whose, "."), ` Verdict: ${found.verdict}.`, h("br"), result),
       h("button.end.verify", { onclick: verify }, icon("check"), "Verify"),
       h("button", { onclick: save }, icon("down"), "Download"));
   }
@@ -63,7 +65,7 @@ export function proof() {
   return { element, show };
 }
 
-function message({ type, height, turn, view, epoch, key, organization }, { content, signature }, title) {
+function message({ type, height, turn, view, epoch, key, organization, in_genesis }, { content, signature }, title) {
   const values = { Block: h("b", number(height)), Turn: `${turn} ${view} of epoch ${epoch}`, Epoch: epoch };
   const row = (label, value) => h("div", h("span.soft", label), h("span", value));
   return h(".signed", { role: "group", "aria-label": title },
@@ -71,7 +73,7 @@ function message({ type, height, turn, view, epoch, key, organization }, { conte
     TYPES[type].rows.map(label => row(label, values[label])),
     row("Signer’s key", h("code", { title: key }, hash(key))),
     h(".differs", h("b", "Content hash"), h("code", { title: content }, hash(content))),
-    h(".signature", h("span.hand.cut", foreign(organization)), mark("proven", h("code", `${signature.slice(0, 4)}…`))));
+    h(".signature", h("span.hand.cut", in_genesis ? foreign(organization) : hash(key)), mark("proven", h("code", `${signature.slice(0, 4)}…`))));
 }
 
 /** The proof against the replica that `choose(state)` returns, and the panel `otherwise` while it returns none. */

@@ -62,6 +62,7 @@ function words(replica, picture) {
   if (replica.state === "silent") {
     return replica.since_ms ? `No answer for ${duration(picture.time_ms - replica.since_ms)}` : "No answer";
   }
+  if (replica.has_proof && !replica.lied) return "Evidence to explain";
   if (replica.accusers > 0 && !replica.lied) return "Accused of lying";
   // The names of five to seven replicas leave the ring little space.
   if (picture.replicas.length > 4 && look(replica, picture) === "voting") return "";

@@ -1,0 +1,122 @@
+//! Asks the replicas about the block of a receipt: all voters for their attestations, or the client's own for their word.
+
+use super::asking::NoReply;
+use super::{BrowseError, Browser};
+use crate::error::ClientError;
+use conclave_consensus::clients::frames::browse_wire::{Query, Reply, Unavailable};
+use conclave_consensus::clients::receipt::EndorsedReceipt;
+use conclave_consensus::common::membership::Member;
+use conclave_consensus::common::message::BlockHeader;
+use conclave_crypto::Signature;
+
+/// The result of [`Browser::endorse`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Endorsement {
+    /// The members of the block's epoch whose attestations the file has now.
+    pub attested_by: Vec<Member>,
+    /// For each other voter a clause that says why, such as `replica 2 cannot be reached`.
+    pub missing: Vec<String>,
+}
+
+/// The word of an own replica on a receipt's block.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Comparison {
+    /// This replica has the same block. That confirms a request and its result, but no value or row.
+    Same(Member),
+    /// This replica has another block at that height.
+    Differs(Member),
+}
+
+/// A replica's header at one height with its signature, or the reason why it has sent none.
+type Attested = Result<(BlockHeader, Signature), NoReply>;
+
+impl Browser {
+    /// Adds the attestations of all voters that have the receipt's block. The caller has verified the receipt.
+    ///
+    /// # Errors
+    /// When it is the proof of a value, or no voter attests its block.
+    pub async fn endorse(&self, receipt: &mut EndorsedReceipt) -> Result<Endorsement, BrowseError> {
+        if receipt.receipt().request().is_none() {
+            let why = "the proof of a value cannot be endorsed, because an attestation covers no state; endorse the \
+                       receipt of its write";
+            return Err(ClientError::Invalid(why.to_owned()).into());
+        }
+        let header = receipt.header().clone();
+        let replies = self.attestations(self.voters(), &header).await;
+        let same = replies.iter().filter_map(|(by, reply)| {
+            let (_, signature) = reply.as_ref().ok().filter(|(theirs, _)| *theirs == header)?;
+            Some((by.id, *signature))
+        });
+        let same = Vec::from_iter(same);
+        let attested_by = receipt
+            .endorse(self.genesis(), &same)
+            .map_err(|error| ClientError::Invalid(error.to_string()))?;
+
+        let height = header.height;
+        let absent =
+            replies.iter().filter(|(voter, _)| !attested_by.iter().any(|it| it.key == voter.key));
+        let missing = Vec::from_iter(absent.map(|(Member { id, .. }, reply)| match reply {
+            Ok((theirs, _)) if *theirs == header => {
+                format!("replica {id} had no vote with its present key in block {height}")
+            }
+            Ok(_) => format!("replica {id} has another block {height}"),
+            Err(why) => format!("replica {id} {why}"),
+        }));
+        if same.is_empty() {
+            let each = replies.iter().map(|(Member { id, .. }, reply)| match reply {
+                Ok(_) => format!("replica {id} has another one"),
+                Err(why) => format!("replica {id} {why}"),
+            });
+            let why =
+                format!("no replica attests block {height}: {}", Vec::from_iter(each).join("; "));
+            let may_pass = replies.iter().any(|(_, it)| it.as_ref().is_err_and(NoReply::may_pass));
+            return Err(if may_pass {
+                BrowseError::Unavailable(why)
+            } else {
+                BrowseError::NotFound(why)
+            });
+        }
+        Ok(Endorsement { attested_by, missing })
+    }
+
+    /// Compares the block of a receipt with that of the home's own replicas. If any of them differs, the result names that one.
+    ///
+    /// # Errors
+    /// When the home lists no replica, or none of those can tell.
+    pub async fn compare(&self, receipt: &EndorsedReceipt) -> Result<Comparison, BrowseError> {
+        let own = Vec::from_iter(self.voters().into_iter().filter(|it| self.is_own(it)));
+        let mut found =
+            Err("this home lists no replica of its own; `conclave-node independent` does that"
+                .to_owned());
+        for (replica, reply) in self.attestations(own, receipt.header()).await {
+            match reply {
+                Ok((ours, _)) if ours == *receipt.header() => found = Ok(Comparison::Same(replica)),
+                Ok(_) => return Ok(Comparison::Differs(replica)),
+                Err(why) => {
+                    found = found.map_err(|_| format!("your own replica {} {why}", replica.id))
+                }
+            }
+        }
+        let height = receipt.header().height;
+        found.map_err(|why| BrowseError::Unavailable(format!("cannot check block {height}: {why}")))
+    }
+
+    /// Waits for the reply of each of these replicas about the height of a header. The replies are in id order.
+    async fn attestations(
+        &self,
+        replicas: Vec<Member>,
+        header: &BlockHeader,
+    ) -> Vec<(Member, Attested)> {
+        let height = header.height;
+        let attested = |reply| {
+            let Reply::Attest(headers) = reply else { return Err(NoReply::unfitting()) };
+            let found = headers.into_iter().find(|(it, _)| it.height == height);
+            found.ok_or(NoReply::Unavailable(Unavailable::Missing(height)))
+        };
+        let mut replies = self.ask_each(replicas, &Query::Attest(vec![height])).join_all().await;
+        replies.sort_by_key(|(replica, _)| replica.id);
+        replies.into_iter().map(|(replica, reply)| (replica, reply.and_then(attested))).collect()
+    }
+}
