@@ -88,6 +88,13 @@ class Forge:
         }
 
 
+def endorsed(file: Any, block: Any, *replicas: int) -> Any:
+    """Wrap a file, with the attestations of a block by these replicas."""
+    votes = [{"replica": it, "signature": _vote(it, Kind.ATTESTATION, block)} for it in replicas]
+    format_ = "conclave endorsed receipt, version 1"
+    return {"format": format_, "receipt": file, "attestations": votes}
+
+
 def certified(header: Any, root: str = _ZEROS) -> Any:
     """Sign a checkpoint."""
     signed = {it: header[it] for it in ("epoch", "height")}

@@ -72,3 +72,9 @@ class Case(unittest.TestCase):
         """Compare all fields but those that `conclave` puts into its own words."""
         names = theirs.keys() - {"reason", "time", "compares", "succeeded", "results"}
         self.assertEqual({it: ours[it] for it in names}, {it: theirs[it] for it in names})
+
+    def assert_released_facts(self, ours: Any, released: Any) -> None:
+        """Compare with the output of release 0.5, whose signers have fewer fields."""
+        for signer in ours.get("attested_by", ()):
+            del signer["key"], signer["in_genesis"]
+        self.assert_same_facts(ours, released)

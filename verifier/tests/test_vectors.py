@@ -13,7 +13,8 @@ class Vectors(Case):
     def test_each_receipt_gets_its_verdict(self) -> None:
         for name, expected in load(VECTORS / "expected.json").items():
             with self.subTest(name):
-                self.assert_same_facts(self.verdict("receipt", VECTORS / name, GENESIS), expected)
+                verdict = self.verdict("receipt", VECTORS / name, GENESIS)
+                self.assert_released_facts(verdict, expected)
 
     def test_the_valid_receipts_pin_each_other(self) -> None:
         genesis = Genesis.parse(GENESIS.read_bytes())
@@ -41,7 +42,7 @@ class Vectors(Case):
         for name, expected in load(DISCLOSURES / "expected.json").items():
             with self.subTest(name):
                 verdict = self.verdict("receipt", DISCLOSURES / name, DISCLOSURES / "genesis.toml")
-                self.assert_same_facts(verdict, expected)
+                self.assert_released_facts(verdict, expected)
 
     def test_only_the_last_change_of_a_request_can_be_disclosed(self) -> None:
         vectors = DISCLOSURES / "undone"

@@ -12,8 +12,9 @@ from typing import TypeVar
 
 from . import report
 from .contents import Fields
+from .demands import Demand
 from .document import FILE_BYTES_MAX
-from .errors import GenesisError, NotProvenError
+from .errors import GenesisError, NotProvenError, UnknownSignerError
 from .facts import Proven
 from .genesis import Genesis
 from .verify import verify_receipt, verify_token
@@ -35,6 +36,9 @@ def main(words: Sequence[str] | None = None) -> int:
     except GenesisError as error:
         _say(f"error: {options.genesis} is not a usable genesis: {error}")
         return 3
+    except UnknownSignerError as error:
+        _say(f"error: {error}")
+        return 3
     except OSError as error:
         _say(f"error: cannot read {error.filename or 'a file'}: {error.strerror}")
         return 3
@@ -54,7 +58,9 @@ def _run(options: argparse.Namespace) -> Fields:
     receipt = partial(verify_receipt, genesis=genesis)
     pins = [_load(path, receipt) for path in options.pin]
     if options.command == "receipt":
-        proven = _load(options.file, partial(receipt, pins=pins, max_age_ms=options.max_age))
+        demand = Demand(options.signers, options.signed_by)
+        check = partial(receipt, pins=pins, max_age_ms=options.max_age, demand=demand)
+        proven = _load(options.file, check)
         _warn_of_former_members(proven, pins)
         _say("note: rely on this output; the words under `reading` in the file are not verified")
         return report.of_receipt(proven)
@@ -88,7 +94,7 @@ def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
         prog="conclave-verify",
         description="Checks a file of a Conclave cluster offline, and prints what it proves.",
-        epilog="Exit codes: 0 proven, 1 refused, 2 wrong usage, 3 unusable genesis or I/O error.",
+        epilog="Exit codes: 0 proven, 1 refused, 2 wrong usage, 3 unusable input or I/O error.",
     )
     commands = parser.add_subparsers(dest="command", required=True)
     receipt = commands.add_parser("receipt", help="check a receipt, a proof or a disclosure")
@@ -100,6 +106,10 @@ def _parser() -> argparse.ArgumentParser:
             "--pin", type=Path, action="append", default=[], help="a receipt that you trust"
         )
     receipt.add_argument("--max-age", type=_duration_ms, help="refuse an older block: 30s, 5m")
+    receipt.add_argument("--signers", choices=("quorum", "all"), help="refuse fewer signers")
+    receipt.add_argument(
+        "--signed-by", action="append", default=[], help="demand an organization or a public key"
+    )
     token.add_argument("--lock", type=os.fsencode, required=True, help="the name of the lock")
     token.add_argument("--at-least", type=int, default=0, help="the highest token accepted so far")
     token.add_argument("--strict", action="store_true", help="require the holder's signature")

@@ -39,10 +39,17 @@ class EpochChain:
     def attesters(self, header: Header, attestations: Node) -> tuple[Member, ...]:
         """Verify that f+1 of the last members attest a header."""
         self._check_latest(header)
-        entries = [it.fields("replica", "signature") for it in attestations.items(MEMBERS_MAX)]
-        signatures = [(it["replica"].number(2), it["signature"].hex(64)) for it in entries]
-        last = self.memberships[-1]
-        return last.signers(signatures, last.faulty + 1, _statement(Kind.ATTESTATION, header))
+        last, message = self.memberships[-1], _statement(Kind.ATTESTATION, header)
+        return last.signers(_attestations(attestations), last.faulty + 1, message)
+
+    def endorsers(self, block: Header, attestations: Node) -> tuple[Member, ...]:
+        """Verify any number of attestations of a proven block."""
+        signatures, message = _attestations(attestations), _statement(Kind.ATTESTATION, block)
+        return self.voters_of(block).signers(signatures, len(signatures), message)
+
+    def voters_of(self, block: Header) -> Membership:
+        """Return the members that decided a proven block."""
+        return self.membership_after(block.height - 1)
 
     def checkpoint(self, node: Node) -> Checkpoint:
         """Verify that a quorum of the last members signed the `header` with its `certificate`."""
@@ -116,6 +123,11 @@ class EpochChain:
 def _statement(kind: Kind, header: Header) -> bytes:
     body = number(header.epoch) + number(header.height) + header.hash
     return prefix(header.cluster, kind, header.epoch) + body
+
+
+def _attestations(node: Node) -> list[tuple[int, bytes]]:
+    entries = [it.fields("replica", "signature") for it in node.items(MEMBERS_MAX)]
+    return [(it["replica"].number(2), it["signature"].hex(64)) for it in entries]
 
 
 def _pair(node: Node) -> tuple[int, bytes]:

@@ -1,4 +1,4 @@
-"""The two ways in which a verification fails."""
+"""The ways in which a verification fails."""
 
 
 class NotProvenError(ValueError):
@@ -7,6 +7,10 @@ class NotProvenError(ValueError):
 
 class GenesisError(ValueError):
     """The genesis is not valid, or its cluster has no receipts. The message is one line."""
+
+
+class UnknownSignerError(ValueError):
+    """A demand names neither a key nor an organization of the genesis. The message is one line."""
 
 
 def require(condition: bool, reason: str) -> None:

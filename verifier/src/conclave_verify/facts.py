@@ -25,6 +25,11 @@ class Proven:
     history: History = field(repr=False, compare=False)
     disclosed: Disclosed | None = field(default=None, kw_only=True)
 
+    def founder(self, signer: Member) -> Member | None:
+        """Return the entry of the genesis with a signer's key. Without it, the name is hearsay."""
+        founders = self.history.chain.memberships[0].members
+        return next((it for it in founders if it.key == signer.key), None)
+
     def is_superseded_by(self, pin: "Proven") -> bool:
         """Tell whether a pin shows that the members have changed since they signed."""
         return self.history.is_superseded_by(pin.history)

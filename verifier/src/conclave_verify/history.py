@@ -18,6 +18,7 @@ class History:
     signed: Header
     checkpoint: Checkpoint | None = None
     linked: tuple[Header, ...] = ()
+    is_attested: bool = True
 
     def agrees_with(self, other: "History") -> bool:
         """Tell whether one ledger can have both histories."""

@@ -55,7 +55,8 @@ def _verify_certified(file: Node, genesis: Genesis) -> ProvenRequest:
     block = Header.parse(file["block"])
     linked = (block, *map(Header.decode, file["headers"].items(_HEADERS_MAX)))
     rows = Rows(file["rows"], checkpoint)
-    if file["attestations"].value != []:
+    is_attested = file["attestations"].value != []
+    if is_attested:
         require(
             len(linked) == 1 and not rows.anchors, "it has headers or an anchor beside attestations"
         )
@@ -72,7 +73,7 @@ def _verify_certified(file: Node, genesis: Genesis) -> ProvenRequest:
         signed, signers = checkpoint.header, checkpoint.signers
     request = verify_request(file, block)
     organization = rows.organization(request) or listed_organization(request, genesis)
-    history = History(chain, signed, checkpoint, linked)
+    history = History(chain, signed, checkpoint, linked, is_attested)
     return ProvenRequest(
         block, signers, history, request, organization, rows.application(request, block)
     )
@@ -84,7 +85,7 @@ def _verify_value(file: Node, genesis: Genesis) -> ProvenValue:
     key = file["key"].hex()
     row = proven_row(file["row"], "store", key, checkpoint.state_root)
     entry = None if row is None else _entry(key, row)
-    history = History(chain, checkpoint.header, checkpoint)
+    history = History(chain, checkpoint.header, checkpoint, is_attested=False)
     return ProvenValue(checkpoint.header, checkpoint.signers, history, key, entry)
 
 

@@ -5,6 +5,7 @@ import json
 
 from .contents import Fields, contents
 from .facts import ProvenRequest, ProvenToken, ProvenValue
+from .members import Member
 
 
 def of_receipt(proven: ProvenRequest | ProvenValue) -> Fields:
@@ -15,9 +16,7 @@ def of_receipt(proven: ProvenRequest | ProvenValue) -> Fields:
         "block": proven.block.hash.hex(),
         "epoch": proven.block.epoch,
         "timestamp_ms": proven.block.timestamp,
-        "attested_by": [
-            {"replica": it.id, "organization": it.organization} for it in proven.signers
-        ],
+        "attested_by": [_signer(it, proven.founder(it)) for it in proven.signers],
     }
     if proven.disclosed is not None:
         fields["disclosed"] = {"key": proven.disclosed.key, "value": proven.disclosed.value}
@@ -39,6 +38,15 @@ def of_token(token: ProvenToken) -> Fields:
 def to_json(fields: Fields) -> str:
     """Write ASCII only, so that no value can control a terminal."""
     return json.dumps(_without_bytes(fields), indent=2)
+
+
+def _signer(member: Member, founder: Member | None) -> Fields:
+    return {
+        "replica": member.id,
+        "organization": (founder or member).organization,
+        "key": member.key.hex(),
+        "in_genesis": founder is not None,
+    }
 
 
 def _value(proven: ProvenValue) -> Fields:

@@ -4,6 +4,7 @@ import time
 from collections.abc import Sequence
 from itertools import combinations
 
+from .demands import ENDORSED_FORMAT, Demand, endorse
 from .disclosures import DISCLOSURE_FORMAT, verify_disclosure
 from .document import Node, parse_json
 from .errors import NotProvenError, require
@@ -14,7 +15,12 @@ from .tokens import TOKEN_FORMAT, bare_token, signed_token, verify_pair
 
 
 def verify_receipt(
-    data: bytes, genesis: Genesis, *, pins: Sequence[Proven] = (), max_age_ms: int | None = None
+    data: bytes,
+    genesis: Genesis,
+    *,
+    pins: Sequence[Proven] = (),
+    max_age_ms: int | None = None,
+    demand: Demand | None = None,
 ) -> ProvenRequest | ProvenValue:
     """Verify a receipt, the proof of a value, a disclosure, or the receipt `held` of a token file.
 
@@ -23,11 +29,16 @@ def verify_receipt(
         genesis: The cluster's genesis, from somebody you trust.
         pins: Results of this function for files that you trust.
         max_age_ms: How old the block may be, by this machine's clock.
+        demand: Further signers that the file needs. It may be endorsed to have them.
 
     Raises:
-        NotProvenError: The file is malformed, altered, too old, or contradicts a pin.
+        NotProvenError: The file is malformed, altered or too old, or fails a pin or the demand.
+        UnknownSignerError: The demand names an unknown organization.
     """
-    file = _parse(data)
+    file, attestations = _parse(data), Node([])
+    if file["format"].text() == ENDORSED_FORMAT:
+        file.fields("format", "receipt", "attestations")
+        file, attestations = file["receipt"], file["attestations"]
     if file["format"].text() == DISCLOSURE_FORMAT:
         proven = verify_disclosure(file, genesis)
     elif file["format"].text() == TOKEN_FORMAT:
@@ -35,6 +46,7 @@ def verify_receipt(
     else:
         proven = verify_any(file, genesis)
     _check_pins(proven, pins)
+    proven = endorse(proven, attestations, demand or Demand(), genesis)
     if max_age_ms is not None:
         age_ms = time.time_ns() // 1_000_000 - proven.block.timestamp
         require(age_ms <= max_age_ms, "its block is too old")
