@@ -26,6 +26,7 @@
 //! | [`mistakes`]    | the bugs that can be planted in the product                                                   |
 //! | [`scenario`]    | the worked problems of the field, as diagrams                                                 |
 //! | [`twins`]       | two correct replicas with one key, partitions and leaders enumerated                          |
+//! | [`collusion`]   | two or three of four replicas against an independent one and its clients                      |
 
 #![allow(
     clippy::wildcard_enum_match_arm,
@@ -36,6 +37,7 @@ pub mod adversary;
 pub mod application;
 pub mod check;
 pub mod client;
+pub mod collusion;
 pub mod coverage;
 pub mod engine;
 pub mod fabric;

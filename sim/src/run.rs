@@ -1,6 +1,7 @@
 //! One seed from beginning to end.
 
 use super::check::Violation;
+use super::collusion;
 use super::engine::Simulated;
 use super::plan::{Options, Plan};
 use super::world::{Outcome, World};
@@ -43,7 +44,22 @@ pub fn seed(seed: u64, options: &Options) -> Outcome {
 /// Runs a seed and writes what happens, a line each.
 #[must_use]
 pub fn traced(seed: u64, options: &Options, trace: Option<Box<dyn Write>>) -> Outcome {
-    planned(Plan::new(seed, options), options.mistake, trace)
+    match options.colluders {
+        Some(colluders) => colluding(seed, colluders, options, trace),
+        None => planned(Plan::new(seed, options), options.mistake, trace),
+    }
+}
+
+fn colluding(
+    seed: u64,
+    colluders: u16,
+    options: &Options,
+    trace: Option<Box<dyn Write>>,
+) -> Outcome {
+    simulated(true, options.mistake, || match options.protocol {
+        Protocol::Tendermint => collusion::play::<Tendermint>(seed, colluders, trace),
+        _ => collusion::play::<Pbft>(seed, colluders, trace),
+    })
 }
 
 /// Runs a plan, which may be a seed's with changes.
@@ -53,21 +69,23 @@ pub fn planned(
     mistake: Option<&'static str>,
     trace: Option<Box<dyn Write>>,
 ) -> Outcome {
-    catch_panics();
-    simulation::simulate_cryptography(plan.keyed);
-    simulation::make(mistake);
-    let _ = simulation::take_marks();
-    QUIET.set(true);
-    let outcome = catch_unwind(AssertUnwindSafe(|| match plan.protocol {
+    simulated(plan.keyed, mistake, || match plan.protocol {
         Protocol::Pbft => play::<Pbft>(plan, trace),
         Protocol::Tendermint => play::<Tendermint>(plan, trace),
         Protocol::Raft => play::<Raft>(plan, trace),
-    }));
-    QUIET.set(false);
+    })
+}
+
+/// Runs with keyed hashes or real signatures, and with a planted mistake.
+fn simulated(keyed: bool, mistake: Option<&'static str>, run: impl FnOnce() -> Outcome) -> Outcome {
+    simulation::simulate_cryptography(keyed);
+    simulation::make(mistake);
+    let _ = simulation::take_marks();
+    let outcome = quietly(run);
     simulation::simulate_cryptography(false);
     simulation::make(None);
-    outcome.unwrap_or_else(|_| Outcome {
-        violation: Some(panicked(0)),
+    outcome.unwrap_or_else(|violation| Outcome {
+        violation: Some(violation),
         hash: 0,
         marks: simulation::take_marks(),
         time: 0,

@@ -1,6 +1,7 @@
 //! The simulator's tests, in one program, because each program has to be linked.
 
 mod applications;
+mod collusion;
 mod crash_points;
 mod mutants;
 mod outages;

@@ -73,6 +73,8 @@ pub struct Load {
     pub more_reads: u64,
     /// Whether it asks for replies without signatures, as a client does that needs no receipts.
     pub skips_signatures: bool,
+    /// The replica whose word it demands.
+    pub own_replica: Option<u16>,
 }
 
 /// The core is ticked at least this often, as in the library. Microseconds.

@@ -142,6 +142,8 @@ pub(super) fn core(
         EpochChain::of_members(session.cluster, &session.membership, session.faults)
             .expect("keys made from seeds are usable")
     });
+    let own = load.own_replica.map(|id| keys::replica(id).public());
+    let chain = chain.with_own_replicas(own.into_iter().collect());
     let (limits, spread) = (Arc::new(fabric.genesis.limits.clone()), random.index(64));
     Core::new(CoreConfig {
         session,

@@ -262,6 +262,10 @@ pub const MARKS: &[Mark] = &[
     raft("a replacement removes the old voter first"),
     required("a learner is promoted", "Members"),
     rare("a pending change becomes void", "Members"),
+    rare("an independent replica refuses a forged request", "Collusion"),
+    rare("an independent replica halts at another ledger", "Collusion"),
+    rare("an independent replica fetches blocks in place of a state", "Collusion"),
+    rare("the victim of a fork has attested two blocks of one height", "Collusion"),
     required("a replica's key is rotated", "Members"),
     raft("ends of epochs are fetched before a state"),
     raft("a follower stands for election"),
@@ -407,6 +411,7 @@ mod tests {
             "sim/src/check/seals.rs",
             "sim/src/check/store",
             "sim/src/application",
+            "sim/src/collusion",
             "sim/src/world",
         ] {
             names_below(part, "reached!(\"", &mut found);

@@ -5,6 +5,7 @@
 
 mod applications;
 mod bundles;
+mod collusion;
 mod coordination;
 mod disputes;
 mod headers;
@@ -58,6 +59,8 @@ pub struct Shape {
     pub slow_links: SlowLinks,
     /// Whether its runs are long or short.
     pub length: Length,
+    /// How many of four replicas collude against an independent one, in place of all other faults.
+    pub colluders: Option<u16>,
 }
 
 /// The attackers in a [`Shape`].
@@ -97,12 +100,17 @@ impl Shape {
             application: self.application.and_then(|name| Workload::named(name).ok()),
             slow_links: self.slow_links,
             length: self.length,
+            colluders: self.colluders,
+            independent: false,
         }
     }
 
     /// The arguments that ask `conclave-sim` for this shape.
     #[must_use]
     pub fn arguments(&self) -> String {
+        if let Some(colluders) = self.colluders {
+            return format!("{} --colluders {colluders}", protocol_arguments(self.protocol));
+        }
         let calm = if self.calm { " --calm" } else { "" };
         let hasty = if self.hasty { " --hasty" } else { "" };
         let attack = match self.attack {
@@ -155,6 +163,7 @@ const SEED: Shape = Shape {
     application: None,
     slow_links: SlowLinks::Random,
     length: Length::Long,
+    colluders: None,
 };
 
 /// Faults, and nobody lies.
@@ -243,6 +252,7 @@ pub fn all() -> impl Iterator<Item = &'static Mistake> {
         .chain(tendermint::ALL)
         .chain(unaided::ALL)
         .chain(seals::ALL)
+        .chain(collusion::ALL)
 }
 
 /// The mistakes that need no change of members.

@@ -33,6 +33,8 @@ pub struct Home {
     pub owner: Option<(u64, Signed<Join>)>,
     /// The newest replicas in its members file.
     pub members: Vec<Member>,
+    /// Whether the replica is independent.
+    pub is_independent: bool,
 }
 
 impl Home {
@@ -46,6 +48,7 @@ impl Home {
             consent: None,
             owner: None,
             members: Vec::new(),
+            is_independent: false,
         }
     }
 

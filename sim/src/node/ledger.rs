@@ -143,6 +143,10 @@ impl<E: Simulated> Node<E> {
         self.process.iter().for_each(|process| process.feeds.recent.clear());
         let (replica, height, now) = (self.id, target.height(), fabric.now);
         fabric.saw(&Fact::Installed { replica, target });
+        if self.home.is_independent {
+            let what = format!("the independent r{replica} installs the state of {height}");
+            fabric.checks.report("catching up", what, now);
+        }
         if fabric.checks.roles().unchecked.has_wrong(replica) {
             // Filling may replace the wrong blocks before the next visit.
             (1..height.0).for_each(|below| drop(self.attest(fabric, vec![Sequence(below)])));

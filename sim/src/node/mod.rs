@@ -587,6 +587,11 @@ impl<E: Simulated> Node<E> {
         if let Some((number, owner)) = self.home.owner.clone() {
             replica.handle(ReplicaEvent::Owner(number, Box::new(owner)));
         }
+        let (reader, mut ledger) =
+            (executor.reader(), LedgerHost::new(executor, Arc::clone(&reads)));
+        if self.home.is_independent {
+            ledger.make_independent(Arc::clone(&decode_context.verifier), fabric.cluster);
+        }
         self.process = Some(Process {
             boot,
             started_ms: fabric.now_ms(),
@@ -600,14 +605,14 @@ impl<E: Simulated> Node<E> {
             tick_due: false,
             syncing: Vec::new(),
             writes: VecDeque::new(),
-            transfer: transfer_of::<E>(fabric, id, Arc::clone(&self.ledger), executor.reader())
+            transfer: transfer_of::<E>(fabric, id, Arc::clone(&self.ledger), reader.clone())
                 .with_retention(self.retention),
-            background: BackgroundHost::new(Arc::clone(&self.ledger), executor.reader()),
-            accusations: executor.reader().accusations().expect("memory can be read"),
-            reader: executor.reader(),
-            feeds: Feeds::new(executor.reader()),
+            background: BackgroundHost::new(Arc::clone(&self.ledger), reader.clone()),
+            accusations: reader.accusations().expect("memory can be read"),
+            feeds: Feeds::new(reader.clone()),
+            reader,
             links: PeerLinks::new(fabric.n),
-            ledger: LedgerHost::new(executor, Arc::clone(&reads)),
+            ledger,
             tasks: VecDeque::new(),
             executing: false,
             jobs: VecDeque::new(),

@@ -19,6 +19,15 @@ impl Options {
     pub fn contradiction(&self) -> Option<String> {
         let (protocol, is_raft) = (self.protocol, self.protocol == Protocol::Raft);
         let changes = self.wish.is_some() || self.pruning == Pruning::Always;
+        if is_raft && (self.independent || self.colluders.is_some()) {
+            return Some("no replica of raft is independent".to_owned());
+        }
+        if self.independent && self.pruning == Pruning::Always {
+            return Some(
+                "independent replicas need their peers' blocks, which --pruning always deletes"
+                    .to_owned(),
+            );
+        }
         if let StoryChoice::Story(name) = self.story
             && let Some(story) = story::named(name)
         {

@@ -8,6 +8,7 @@ mod contradictions;
 pub mod coordination;
 mod crashes;
 mod everyday;
+mod independence;
 pub mod long;
 pub mod members;
 pub mod pruning;
@@ -80,6 +81,10 @@ pub struct Options {
     pub slow_links: SlowLinks,
     /// Whether runs are long or short.
     pub length: Length,
+    /// Whether all replicas are independent, and clients demand the word of one.
+    pub independent: bool,
+    /// How many of four replicas [collude](super::collusion) against an independent one, in place of all other faults.
+    pub colluders: Option<u16>,
 }
 
 /// Faults that come together.
@@ -272,6 +277,8 @@ pub struct Plan {
     pub application: Option<ApplicationRun>,
     /// The hosts' bandwidth and the size of large values, if the run has slow links.
     pub bandwidth: Option<Bandwidth>,
+    /// Whether all replicas are independent.
+    pub independent: bool,
     /// The limits in the genesis.
     pub limits: Limits,
     /// Time between two ticks of a process, microseconds.
@@ -321,6 +328,14 @@ impl Plan {
     /// The plan of a seed.
     #[must_use]
     pub fn new(seed: u64, given: &Options) -> Self {
+        let mut plan = Self::drawn(seed, given);
+        if given.independent {
+            independence::adapt(&mut plan);
+        }
+        plan
+    }
+
+    fn drawn(seed: u64, given: &Options) -> Self {
         if let Some(options) = slow_links::aim(seed, given) {
             let mut plan = Self::basic(seed, &options);
             slow_links::add(&mut plan);
@@ -432,6 +447,7 @@ impl Plan {
             coordination: None,
             application: None,
             bandwidth: None,
+            independent: false,
             limits,
             tick,
             speeds,

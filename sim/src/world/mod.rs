@@ -189,6 +189,7 @@ impl<E: Simulated> World<E> {
             (0..n).map(|id| Node::new(id, speeds[usize::from(id)], tick)).collect();
         for (node, (skew, pace)) in nodes.iter_mut().zip(skews.iter().zip(paces)) {
             (node.skew_ms, node.pace) = (*skew, pace);
+            node.home.is_independent = plan.independent;
         }
         for (node, retention) in nodes.iter_mut().zip(&plan.retentions) {
             node.retention = *retention;

@@ -187,6 +187,20 @@ struct Setting {
     /// Whether runs are a cluster's whole life, or go straight to one hard situation
     #[arg(long, value_enum, default_value = "mixed")]
     length: Length,
+    /// Make all replicas independent, and let each client demand the word of one
+    #[arg(long)]
+    independent: bool,
+    /// Let 2 or 3 of four replicas collude against an independent one and its clients, in place of all other faults
+    #[arg(
+        long,
+        value_name = "COUNT",
+        value_parser = clap::value_parser!(u16).range(2..=3),
+        conflicts_with_all = [
+            "replicas", "attack", "calm", "hasty", "story", "changes", "wish", "pruning", "coordination", "application",
+            "slow_links", "length", "independent",
+        ]
+    )]
+    colluders: Option<u16>,
     /// A mistake to make in the product; `conclave-sim mutants` tries all
     #[arg(long, value_name = "NAME", value_parser = mistake)]
     mistake: Option<&'static Mistake>,
@@ -214,6 +228,8 @@ impl Setting {
             application: self.application.clone(),
             slow_links: self.slow_links,
             length: self.length,
+            independent: self.independent,
+            colluders: self.colluders,
         }
     }
 
@@ -230,6 +246,10 @@ impl Setting {
         let story = self.story.unwrap_or_default().arguments();
         let mistake = self.mistake.map_or(String::new(), |it| format!(" --mistake {}", it.name));
         let protocol = protocol_arguments(self.protocol);
+        if let Some(colluders) = self.colluders {
+            return format!("{protocol} --colluders {colluders}{mistake}");
+        }
+        let independent = if self.independent { " --independent" } else { "" };
         let (changes, pruning) = (self.changes.arguments(), self.pruning.arguments());
         let wish =
             self.wish.and_then(Wish::name).map_or(String::new(), |it| format!(" --wish {it}"));
@@ -237,7 +257,7 @@ impl Setting {
         let application =
             self.application.as_ref().map_or(String::new(), |it| format!(" --application {it:?}"));
         format!(
-            "{protocol}{replicas}{attack}{calm}{hasty}{story}{changes}{wish}{pruning}{coordination}{application}{}{}{mistake}",
+            "{protocol}{replicas}{attack}{calm}{hasty}{story}{changes}{wish}{pruning}{coordination}{application}{independent}{}{}{mistake}",
             self.slow_links.arguments(),
             self.length.arguments()
         )
@@ -414,9 +434,8 @@ fn play(name: Option<&str>) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-fn run_one(seed: u64, setting: &Setting, trace: Option<PathBuf>) -> ExitCode {
-    let options = setting.options();
-    let plan = Plan::new(seed, &options);
+fn show_plan(seed: u64, options: &Options) {
+    let plan = Plan::new(seed, options);
     print_line!(
         "seed {seed}: {} replicas, {} clients, traitors {:?}, hostile clients {:?}, {} faults, {}",
         plan.n,
@@ -432,6 +451,13 @@ fn run_one(seed: u64, setting: &Setting, trace: Option<PathBuf>) -> ExitCode {
     if let Some(members) = &plan.members {
         let wishes: Vec<_> = members.wishes.iter().map(|(_, wish)| wish).collect();
         print_line!("changes: {wishes:?}");
+    }
+}
+
+fn run_one(seed: u64, setting: &Setting, trace: Option<PathBuf>) -> ExitCode {
+    let options = setting.options();
+    if options.colluders.is_none() {
+        show_plan(seed, &options);
     }
     let writer = match writer(trace.as_ref()) {
         Ok(writer) => writer,
