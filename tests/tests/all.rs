@@ -8,6 +8,7 @@ mod browsing;
 mod bundles;
 mod calls;
 mod clocks;
+mod collusion;
 mod compare;
 mod console;
 mod crashes;

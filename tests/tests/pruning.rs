@@ -37,7 +37,7 @@ fn wait_for_floor_above(node: &Node, height: u64) {
 }
 
 /// Runs a load until all replicas that run have pruned this block.
-fn prune_through(cluster: &Cluster, name: &str, height: u64) {
+pub(crate) fn prune_through(cluster: &Cluster, name: &str, height: u64) {
     let load = Workload::start(cluster.client_home(1), name, 2);
     let running = cluster.nodes.iter().filter(|node| node.is_running());
     running.for_each(|node| wait_for_floor_above(node, height));

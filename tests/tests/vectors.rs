@@ -36,6 +36,10 @@ fn each_vector_gets_its_verdict_and_the_valid_ones_pin_each_other() {
             let mut facts = outcome.succeeds().json();
             let account = facts.as_object_mut().and_then(|it| it.remove("account"));
             assert_eq!(account.is_some(), expected.get("client").is_some(), "{file}");
+            for signer in facts["attested_by"].as_array_mut().expect("a list") {
+                let signer = signer.as_object_mut().expect("an object");
+                assert!(signer.remove("key").and(signer.remove("in_genesis")).is_some(), "{file}");
+            }
             assert_eq!(facts, expected, "{file}");
         } else {
             let refused = outcome.exits(1).says(&[expected["reason"].as_str().expect("a reason")]);
@@ -119,4 +123,22 @@ fn each_signature_gets_its_verdict_alone_and_in_a_batch() {
         let claim = Claim { key, message: [message.as_bytes(), &[]], signature };
         assert_eq!(verify_each(&[claim; 64]), [is_valid; 64], "{name}");
     }
+}
+
+/// Replica 1 has attested the call's block, and has signed neither file's checkpoint.
+#[test]
+fn an_attestation_meets_a_demand_for_a_result_but_not_for_a_row_or_a_value() {
+    let genesis = format!("{FOLDER}/genesis.toml");
+    let members = conclave_config::genesis::load(&genesis).expect("valid").membership.members;
+    let verify = |file: &str, replica: usize| {
+        let (path, key) = (format!("{FOLDER}/valid/{file}"), members[replica].key.to_string());
+        let words =
+            ["receipt", "verify", &path, "--genesis", &genesis, "--signed-by", &key, "-w", "json"];
+        command::run(&binaries::conclave(), words)
+    };
+    let has_row =
+        |replica| !verify("first-call.json", replica).succeeds().json()["application"].is_null();
+    assert_eq!([1, 2].map(has_row), [false, true]);
+    verify("value.json", 1).exits(1).says(&["not signed by"]);
+    verify("value.json", 2).succeeds();
 }

@@ -3,6 +3,7 @@
 use super::{page, rows, sections};
 use conclave_config::genesis;
 use conclave_config::home::client_config::ClientConfig;
+use conclave_config::home::independence;
 use conclave_config::home::node_config::NodeConfig;
 use conclave_crypto::SecretKey;
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,14 +37,17 @@ fn the_page_describes_every_key_of_the_genesis() {
 
 #[test]
 fn the_page_describes_every_key_of_a_node() {
-    check("node.toml", &[("replica", "0")], NodeConfig::parse);
+    check("node.toml", &[("replica", "0")], parse_node);
+}
+
+fn parse_node(path: &Path, text: &str) -> Result<(NodeConfig, bool), conclave_config::ConfigError> {
+    Ok((NodeConfig::parse(path, text)?, independence::parse(path, text)?))
 }
 
 #[test]
 fn every_key_of_a_node_has_a_variable_with_the_same_effect() {
     let least = Values::from([("replica".to_owned(), "0".to_owned())]);
-    let parse =
-        |values: &Values| NodeConfig::parse(Path::new("home/node.toml"), &toml(values)).unwrap();
+    let parse = |values: &Values| parse_node(Path::new("home/node.toml"), &toml(values)).unwrap();
     let page = page("reference/configuration.md");
     let (_, text) = sections(&page).find(|(heading, _)| *heading == "node.toml").unwrap();
     for row in rows(text) {
@@ -51,6 +55,7 @@ fn every_key_of_a_node_has_a_variable_with_the_same_effect() {
         let quoted = |text: &str| (text.to_owned(), format!("'{text}'"));
         let (variable, in_file) = match key {
             "addresses" => ("1=a:1, 2=b:2".to_owned(), "{ 1 = 'a:1', 2 = 'b:2' }".to_owned()),
+            "independent" => ("true".to_owned(), "true".to_owned()),
             "cluster" => quoted(&"1".repeat(64)),
             _ if key.ends_with("address") => quoted("[::1]:7"),
             _ if row[1].contains(" to ") => ("77".to_owned(), "77".to_owned()),
@@ -60,8 +65,9 @@ fn every_key_of_a_node_has_a_variable_with_the_same_effect() {
         let environment = |asked: &str| Some(if asked == name { &variable } else { "" }.into());
         let mut values = least.clone();
         values.insert(key.to_owned(), in_file);
-        let overridden = parse(&least).with_variables(Path::new("home"), environment).unwrap();
-        assert_eq!(overridden, parse(&values), "{name}");
+        let overridden = parse(&least).0.with_variables(Path::new("home"), environment).unwrap();
+        let is_independent = independence::of_variables(environment).unwrap().unwrap_or_default();
+        assert_eq!((overridden, is_independent), parse(&values), "{name}");
     }
 }
 
