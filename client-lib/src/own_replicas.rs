@@ -48,7 +48,8 @@ pub fn why_none_votes(chain: &EpochChain, genesis: &Genesis) -> Option<String> {
             format!("replica {id}, whose key is in {FILE_NAME}, is no longer a voter")
         }
         None => format!(
-            "no key in {FILE_NAME} belongs to a voter; `conclave-node independent` writes this file"
+            "no key in {FILE_NAME} belongs to a voter; a newcomer becomes one when it has caught up, an observer never does, \
+             and `conclave-node independent` writes the key of a replica"
         ),
     })
 }

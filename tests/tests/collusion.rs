@@ -3,8 +3,12 @@
 //! Two traitors fork a cluster of four by going back to saved disks, so the product's own code tells all their lies.
 
 use crate::pruning::{prune_through, pruning_after};
+use conclave_client::Client;
+use conclave_client::browse::Browser;
+use conclave_config::home::client_config::ClientHome;
 use conclave_config::home::members_file::MembersFile;
 use conclave_consensus::agreement::evidence::{Evidence, EvidenceFile};
+use conclave_consensus::clients::receipt::EndorsedReceipt;
 use conclave_consensus::common::message::{Attestation, kind};
 use conclave_consensus::common::types::{ReplicaId, Sequence};
 use conclave_crypto::signature::{Signable as _, Signed};
@@ -226,19 +230,34 @@ fn a_protected_home_meets_demands_and_follows_a_rotation() {
     let receipt = fs::read_to_string(cluster.scratch("first.json")).expect("a receipt");
     let (_, endorsed) = post("endorse", &receipt);
     let statuses = [
-        post("verify?signers=all", &receipt).0,
-        post("verify?signers=all", &endorsed).0,
+        post("verify?signers=quorum", &receipt).0,
+        post("verify?signers=quorum", &endorsed).0,
         post("verify?signed_by=Nobody", &endorsed).0,
     ];
     assert_eq!(statuses, [422, 200, 400], "{endorsed}");
 
     // To everybody else, a rotation looks like a key that three owners have invented.
+    cluster.operator(2, &["next-key"]).succeeds();
+    let prepared = cluster.client_home(THEIRS);
+    cluster.operator(2, &["independent", &prepared.to_string_lossy()]).succeeds();
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let (client, browser) = runtime.block_on(async {
+        let client =
+            Client::connect(ClientHome::load(&prepared).expect("a home")).expect("its key");
+        (client.clone(), Browser::open(&client).await.expect("the replicas run"))
+    });
     cluster.rotate(2, &[]);
     cluster.wait_rotated(2);
+    runtime.block_on(client.put(b"k", b"u")).expect("both keys are listed");
     run(&cluster, OURS, "put k w").exits(3).says(&["replica 2 no longer has the key"]);
     make_independent(&cluster, 2);
     run(&cluster, OURS, "put k w --receipt second.json").succeeds();
     verify(&cluster, "second.json", &by_us).exits(1).says(&["the voters listed"]);
+    // The browser knows only the old key, and must not take the new one's word for it.
+    let second = fs::read_to_string(cluster.scratch("second.json")).expect("a receipt");
+    let compared =
+        runtime.block_on(browser.compare(&EndorsedReceipt::from_json(&second).expect("valid")));
+    assert!(compared.is_err(), "{compared:?}");
     let key = SecretKey::read_pem(cluster.nodes[2].home.join("key")).expect("a key");
     verify(&cluster, "second.json", &format!("--signed-by {}", key.public())).succeeds();
     fs::write(cluster.scratch("framed.proof"), two_attestations(&cluster, &key)).expect("a file");
@@ -289,6 +308,8 @@ fn an_independent_replica_takes_no_state_for_pruned_blocks_until_its_operator_sa
     cluster.wait_ready();
     run(&cluster, OURS, "put k w").succeeds();
     run(&cluster, OURS, "receipt check old.json").exits(2).says(&["replica 3 has pruned"]);
+    run(&cluster, OURS, "put k x --receipt new.json").succeeds();
+    run(&cluster, OURS, "receipt check new.json").succeeds().says(&["is not independent"]);
     assert!(run(&cluster, OURS, "doctor").stdout.contains("which is not independent"));
 }
 

@@ -360,12 +360,24 @@ fn an_audience_breaks_the_cluster_of_a_demonstration_and_repairs_it() {
     press("repair-2", "Nordsee Customs: its replica runs");
     browser.until_text("h1", "4 of 4 vote");
     press("lie-3", "Atlas Marine Insurance: its replica now");
-    browser.until_text(".labels", "Proven liar");
+    browser.until_text(".labels", "Evidence to explain");
     browser.until_text(".proof", "CHECKPOINT");
     browser.inspect("story-19-lie");
     browser.click("#tabs [href='#cluster']");
-    browser.until_text(".verdict p", "Atlas Marine Insurance is proven to have lied.");
-    browser.until_text("h1 .alarm", "Atlas lied.");
+    browser.until_text(".verdict p", "Atlas Marine Insurance has evidence to explain.");
+
+    // Two checkpoints prove no guilt, but two proposals do.
+    browser.click("#tabs [href='#story']");
+    press("repair-3", "Atlas Marine Insurance: its replica runs");
+    browser.until_text("h1", "4 of 4 vote");
+    browser.until_text(".labels", "Primary: it proposes");
+    let labels = browser.text(".labels");
+    let primary = labels.split("Repair").position(|it| it.contains("Primary: it proposes"));
+    press(&format!("lie-{}", primary.expect("it was seen")), "its replica now proposes");
+    browser.until_text(".labels", "Proven liar");
+    browser.click("#tabs [href='#cluster']");
+    browser.until_text(".verdict p", "is proven to have lied.");
+    browser.until_text("h1 .alarm", " lied.");
     browser.inspect("liar");
     browser.click("#proofs");
     browser.click("dialog .verify");

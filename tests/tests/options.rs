@@ -5,8 +5,10 @@ use clap::{Arg, Command};
 use std::collections::BTreeSet;
 
 /// One of these suits each argument that does not list its values.
-const SAMPLES: [&str; 9] = [
+const SAMPLES: [&str; 11] = [
     "2",
+    "0",
+    "quorum",
     "2s",
     "0.5",
     "127.0.0.1:2",

@@ -16,11 +16,11 @@ class Demands(Case):
         self.by = [f"--signed-by={it['key']}" for it in self.forge.members]
 
     def test_further_attestations_count_towards_a_demand(self) -> None:
-        demands = ["--signed-by=acme", "--signers=quorum", self.by[3], "--signers=all"]
+        demands = ["--signed-by=acme", "--signers=quorum", self.by[3], self.by[2]]
         for further, expected in [
             ((), [True, False, False, False]),
             ((1,), [True, False, False, False]),
-            ((2,), [True, True, False, False]),
+            ((2,), [True, True, False, True]),
             ((3,), [True, True, True, False]),
             ((2, 3), [True, True, True, True]),
         ]:
@@ -68,7 +68,7 @@ class Demands(Case):
             file = self.write(endorsed(load(path), None))
             signers = self.verdict("receipt", file, genesis)["attested_by"]
             demands = [f"--signed-by={it['key']}" for it in signers]
-            for demand in [*demands, "--signers=quorum", "--signers=all"]:
+            for demand in [*demands, "--signers=quorum"]:
                 proven = self.verdict("receipt", file, genesis, demand)["proven"]
                 self.assertTrue(proven or demand not in demands, path)
                 seen.add(proven)

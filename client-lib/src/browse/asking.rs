@@ -298,7 +298,7 @@ async fn ask(
         let mut retries = 0;
         loop {
             let (reply, received) = oneshot::channel();
-            let command = Browse::Ask(replica.id, query.clone(), reply);
+            let command = Browse::Ask(replica.id, replica.key, query.clone(), reply);
             client.browse(command).await.map_err(|_| lost())?;
             match received.await.map_err(|_| lost())? {
                 Ok(Reply::Unavailable(Unavailable::Behind(_) | Unavailable::Busy))

@@ -4,6 +4,7 @@
 use conclave_consensus::clients::frames::browse_wire::{Frame, Query, Reply};
 use conclave_consensus::common::membership::Member;
 use conclave_consensus::common::types::ReplicaId;
+use conclave_crypto::PublicKey;
 use std::collections::BTreeMap;
 use tokio::sync::oneshot;
 
@@ -15,8 +16,8 @@ use crate::connection::Down;
 pub(crate) enum Browse {
     /// Asks which replicas the driver connects to.
     Members(oneshot::Sender<Vec<Member>>),
-    /// Sends a query. The channel is closed if the connection ends before the reply.
-    Ask(ReplicaId, Query, oneshot::Sender<Result<Reply, NotAsked>>),
+    /// Sends a query to the replica with this id and key. The channel is closed if the connection ends before the reply.
+    Ask(ReplicaId, PublicKey, Query, oneshot::Sender<Result<Reply, NotAsked>>),
 }
 
 /// The reason why a query was not sent.
@@ -30,8 +31,9 @@ pub(crate) enum NotAsked {
     OlderRelease,
 }
 
-/// The queries in flight, by replica and token. Each has a caller that waits, or is removed with the next query.
-pub(super) type Queries = BTreeMap<(ReplicaId, u64), oneshot::Sender<Result<Reply, NotAsked>>>;
+/// The queries in flight, by the replica's key and token. Each has a caller that waits, or is removed with the next query.
+/// An id would not do, because a quorum can give that of the client's own replica to another key at any moment.
+pub(super) type Queries = BTreeMap<(PublicKey, u64), oneshot::Sender<Result<Reply, NotAsked>>>;
 
 impl Driver {
     pub(super) fn browse(&mut self, browse: Browse) {
@@ -41,19 +43,20 @@ impl Driver {
                 let members = self.replicas.values().map(|replica| replica.member.clone());
                 let _ = reply.send(members.collect());
             }
-            Browse::Ask(id, query, reply) => match self.send_query(id, query) {
+            Browse::Ask(id, key, query, reply) => match self.send_query(id, key, query) {
                 Ok(token) => {
                     self.queries.retain(|_, caller| !caller.is_closed());
-                    self.queries.insert((id, token), reply);
+                    self.queries.insert((key, token), reply);
                 }
                 Err(why) => drop(reply.send(Err(why))),
             },
         }
     }
 
-    fn send_query(&mut self, id: ReplicaId, query: Query) -> Result<u64, NotAsked> {
-        let left = || NotAsked::Down(Down::Lost("it is no longer a member".to_owned()));
-        let replica = self.replicas.get(&id).ok_or_else(left)?;
+    fn send_query(&mut self, id: ReplicaId, key: PublicKey, query: Query) -> Result<u64, NotAsked> {
+        let left =
+            || NotAsked::Down(Down::Lost("its key is no longer that of a member".to_owned()));
+        let replica = self.replicas.get(&id).filter(|it| it.member.key == key).ok_or_else(left)?;
         let down = || replica.down.clone().map_or(NotAsked::Connecting, NotAsked::Down);
         if !self.core.version(id).ok_or_else(down)?.has(query.feature()) {
             return Err(NotAsked::OlderRelease);
@@ -64,7 +67,9 @@ impl Driver {
     }
 
     pub(super) fn on_query_reply(&mut self, id: ReplicaId, Frame { token, body }: Frame<Reply>) {
-        if let Some(caller) = self.queries.remove(&(id, token)) {
+        if let Some(replica) = self.replicas.get(&id)
+            && let Some(caller) = self.queries.remove(&(replica.member.key, token))
+        {
             let _ = caller.send(Ok(body));
         }
     }

@@ -69,7 +69,7 @@ impl Driver {
                 debug!(replica = id.0, reason = down.reason(), "disconnected");
                 let is_rejected = matches!(down, Down::Rejected { .. });
                 replica.down = Some(down);
-                self.queries.retain(|(asked, _), _| *asked != id);
+                self.queries.retain(|(asked, _), _| *asked != replica.member.key);
                 self.core.on_disconnected(id, self.ms_at(now));
                 self.carry_out();
                 self.on_unreached(id, is_rejected);
@@ -182,7 +182,7 @@ impl Driver {
         if let Err(error) = self.connect_to_members() {
             warn!(%error, "cannot connect to the new members");
         }
-        self.queries.retain(|(id, _), _| self.replicas.contains_key(id));
+        self.queries.retain(|(key, _), _| self.replicas.values().any(|it| it.member.key == *key));
         self.stored.store(self.core.chain());
     }
 

@@ -39,7 +39,7 @@ impl Independence {
 pub(super) fn difference(certificate: &CheckpointCertificate) -> String {
     let signers = Vec::from_iter(certificate.signatures.iter().map(|(id, _)| id.to_string()));
     format!(
-        "replicas {} have signed another ledger at block {}; this independent replica keeps its own, untouched: either \
+        "replicas {} have signed another ledger up to block {}; this independent replica keeps its own: either \
          more than f replicas are faulty, or this ledger is damaged or was made by another build (see \"An independent \
          replica halts\" in docs/operate/incidents.md)",
         signers.join(", "),

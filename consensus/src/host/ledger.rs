@@ -317,6 +317,17 @@ impl<S: Storage, M: StateMachine, C> LedgerHost<S, M, C> {
     /// Stores proven ends of epochs. They come before any state of a later epoch, so a replica that stops here never
     /// installs a state of a version without its operator's consent.
     fn store_epoch_ends(&mut self, ends: &[EpochEnd]) -> Result<(), StorageError> {
+        for end in ends.iter().filter(|_| self.independence.is_some()) {
+            if self
+                .executor
+                .reader()
+                .header(end.header.height)?
+                .is_some_and(|own| own != end.header)
+            {
+                self.halt(independence::difference(&end.certificate));
+                return Ok(());
+            }
+        }
         match ends.iter().find_map(|end| self.executor.unconsented_end(end)) {
             Some(version) => self.halt(version.lacks_consent()),
             None if self.halted => {}

@@ -1,6 +1,6 @@
 //! `conclave-node independent`: an organization stops relying on the other replicas, in its replica and in its clients.
 
-use super::CommandError;
+use super::{CommandError, tell};
 use conclave_config::home::client_config::{self, ClientConfig};
 use conclave_config::home::members_file::MembersFile;
 use conclave_config::home::node_config::NodeHome;
@@ -58,19 +58,26 @@ pub fn run(
     for (place, mut listed) in places.iter().zip(listed) {
         // The keys of the organization's other replicas stay.
         listed.retain(|key| !former.contains(key) && !keys.contains(key));
-        own_replicas::save(place, &[listed, keys.clone()].concat())?;
+        own_replicas::save(place, &[&listed[..], &keys].concat())?;
+        for other in listed {
+            let file = shell_word(&place.join(own_replicas::FILE_NAME));
+            tell(&format!(
+                "warning: {file} also lists {other}, whose word is enough; remove it unless that replica is yours"
+            ));
+        }
     }
+    let organization = &home.member.organization;
     for client in &clients {
+        let client = shell_word(client);
         writeln!(
             out,
-            "{} demands its word; restart the programs that use this home",
-            shell_word(client)
+            "{client} demands the word of replica {id} of {organization}; restart the programs that use this home"
         )?;
     }
     let file = shell_word(&directory.join(own_replicas::FILE_NAME));
     Ok(writeln!(
         out,
-        "copy {file} into the home of each further client, and check it with `conclave doctor`"
+        "copy {file} into the home of each further client and owner, and check it with `conclave doctor`"
     )?)
 }
 

@@ -1,7 +1,8 @@
 //! Reads a snapshot file with a progress bar, and says what is wrong with it.
 
-use crate::commands::CommandError;
+use crate::commands::{CommandError, tell};
 use conclave_config::ExitCode;
+use conclave_config::home::independence;
 use conclave_config::home::members_file::MembersFile;
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::message::LedgerTip;
@@ -56,6 +57,12 @@ impl<'a> SnapshotFile<'a> {
         genesis: &Genesis,
         draft: &Arc<impl Storage>,
     ) -> Result<(Summary, LedgerTip), CommandError> {
+        // Nothing in a snapshot says which replica saved it.
+        if independence::of_home(home)? {
+            tell(
+                "warning: this replica is independent only if it has saved this snapshot itself; a quorum can invent any other",
+            );
+        }
         let known = MembersFile::of_home(home, genesis)?.chain(genesis);
         let known =
             known.map_err(|error| CommandError::new(ExitCode::InvalidInput, error.to_string()))?;

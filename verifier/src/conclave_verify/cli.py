@@ -106,7 +106,7 @@ def _parser() -> argparse.ArgumentParser:
             "--pin", type=Path, action="append", default=[], help="a receipt that you trust"
         )
     receipt.add_argument("--max-age", type=_duration_ms, help="refuse an older block: 30s, 5m")
-    receipt.add_argument("--signers", choices=("quorum", "all"), help="refuse fewer signers")
+    receipt.add_argument("--signers", choices=["quorum"], help="refuse fewer signers")
     receipt.add_argument(
         "--signed-by", action="append", default=[], help="demand an organization or a public key"
     )

@@ -26,7 +26,7 @@ class Demand:
             keys in the genesis, because a quorum can list any key under its name.
     """
 
-    signers: Literal["quorum", "all"] | None = None
+    signers: Literal["quorum"] | None = None
     signed_by: Sequence[str] = ()
 
     def keys(self, genesis: Genesis) -> dict[str, set[bytes]]:
@@ -78,7 +78,7 @@ def _keys_of(name: str, founders: Sequence[Member]) -> set[bytes]:
 def _fault(
     signers: Sequence[Member], voters: Membership, demand: Demand, keys: dict[str, set[bytes]]
 ) -> str | None:
-    needed = {None: 0, "quorum": voters.quorum, "all": len(voters.members)}[demand.signers]
+    needed = {None: 0, "quorum": voters.quorum}[demand.signers]
     if len(signers) < needed:
         return f"{len(signers)} replicas have signed it, and {needed} are demanded"
     for name, allowed in keys.items():

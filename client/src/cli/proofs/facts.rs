@@ -122,6 +122,20 @@ pub(crate) fn as_text(verified: &Verified<'_>) -> String {
     if account.is_empty() { table } else { format!("{table}\n{account}") }
 }
 
+/// The key and the plain value of a disclosure, a line each; empty for other files.
+pub(super) fn disclosed(verified: &Verified<'_>) -> String {
+    let mut lines = Vec::new();
+    disclosed_rows(verified, &mut |name, text| lines.push(format!("{name}: {text}\n")));
+    lines.concat()
+}
+
+fn disclosed_rows(verified: &Verified<'_>, row: &mut impl FnMut(&str, String)) {
+    if let Some((key, value)) = verified.disclosed() {
+        bytes_row("disclosed key", key, row);
+        bytes_row("disclosed value", value, row);
+    }
+}
+
 /// The request and its result for people; empty for the proof of a value.
 pub(super) fn account(verified: &Verified<'_>) -> String {
     let Facts::Request(RequestFacts { receipt, .. }) = &verified.facts else {
@@ -134,10 +148,7 @@ fn table(verified: &Verified<'_>) -> Table {
     let facts = &verified.facts;
     let mut table = Table::new(&["proven", "by this receipt"]);
     let mut row = |name: &str, text: String| table.row([name.to_owned(), text]);
-    if let Some((key, value)) = verified.disclosed() {
-        bytes_row("disclosed key", key, &mut row);
-        bytes_row("disclosed value", value, &mut row);
-    }
+    disclosed_rows(verified, &mut row);
     match facts {
         Facts::Request(facts) => request_rows(facts, &mut row),
         Facts::Value(facts) => value_rows(facts, &mut row),

@@ -52,7 +52,7 @@ struct Verify {
     /// Refuses a receipt whose block is older than this, by this machine's clock: 30s, 5m
     #[arg(long, value_parser = parse_duration, value_name = "DURATION")]
     max_age: Option<Duration>,
-    /// Refuses a receipt that fewer voters have signed: quorum or all
+    /// Refuses a receipt that fewer voters have signed: quorum
     #[arg(long, value_name = "COUNT")]
     signers: Option<SignerCount>,
     /// Refuses a receipt that this organization of the genesis, or this public key, has not signed

@@ -3,14 +3,19 @@
 use super::facts::{self, Verified};
 use super::receipt_reading::verify;
 use crate::cli::common::{Common, closing, require_proofs};
-use crate::cli::output::{Failure, Format, print, print_json, printable};
+use crate::cli::output::{Failure, Format, print, print_json, printable, warn};
 use clap::Args;
 use conclave_client_lib::Client;
-use conclave_client_lib::browse::{Browser, Comparison};
+use conclave_client_lib::browse::{BrowseError, Browser, Comparison};
 use conclave_config::ExitCode;
 use conclave_consensus::clients::receipt::{Demand, Facts};
+use conclave_consensus::common::membership::Member;
 use serde_json::{Value, json};
 use std::path::PathBuf;
+use std::time::Duration;
+
+/// The wait for the status of replicas that are down.
+const STATUS_PATIENCE: Duration = Duration::from_secs(1);
 
 /// Arguments of `receipt check`.
 #[derive(Debug, Args)]
@@ -44,7 +49,13 @@ impl Check {
                 "attested_by": Value::from_iter(verified.signers().map(|it| it.to_json())),
             }))?;
         } else if let Ok(sentence) = &confirmation {
-            print(format!("{sentence}\n\n{}", facts::account(&verified)).as_bytes())?;
+            print(
+                format!(
+                    "{sentence}\n\n{}",
+                    facts::disclosed(&verified) + &facts::account(&verified)
+                )
+                .as_bytes(),
+            )?;
         }
         confirmation.map(|_| ExitCode::Ok)
     }
@@ -53,7 +64,13 @@ impl Check {
 /// The sentence with which an own replica confirms a request and its result.
 async fn confirm(client: &Client, verified: &Verified<'_>) -> Result<String, Failure> {
     let cannot_tell = |why: String| Failure::new(ExitCode::Unreachable, why);
-    let compare = async { Browser::open(client).await?.compare(&verified.file).await };
+    let compare = async {
+        let comparison = Browser::open(client).await?.compare(&verified.file).await?;
+        if let Comparison::Same(replica) = &comparison {
+            warn_unless_independent(client, replica).await;
+        }
+        Ok::<_, BrowseError>(comparison)
+    };
     let comparison =
         closing(client, compare).await.map_err(|failure| cannot_tell(failure.message))?;
     let height = verified.file.header().height;
@@ -74,6 +91,18 @@ async fn confirm(client: &Client, verified: &Verified<'_>) -> Result<String, Fai
             "your replica has the same block {height}, but that does not confirm a value; read the key, or check the \
              receipt of its write"
         ))),
+    }
+}
+
+async fn warn_unless_independent(client: &Client, replica: &Member) {
+    let rows = client.detailed_status(STATUS_PATIENCE).await.unwrap_or_default();
+    let own =
+        rows.iter().find(|row| row.replica.member.key == replica.key && row.replica.status.is_ok());
+    if own.is_some_and(|row| row.details.as_ref().is_none_or(|it| !it.independent)) {
+        warn(&format!(
+            "your replica {} is not independent, so a quorum may have given it this block",
+            replica.id
+        ));
     }
 }
 

@@ -4,6 +4,7 @@ use axum::extract::{Path, State};
 use axum::routing::get;
 use axum::{Json, Router};
 use conclave_client_lib::browse::{BrowseError, Browser, Signer};
+use conclave_config::Attribution;
 use conclave_consensus::common::types::Sequence;
 use serde_json::json;
 
@@ -20,8 +21,10 @@ pub(super) fn routes() -> Router<Site> {
 async fn chain(State(site): State<Site>, Path((last, count)): Path<(u64, u64)>) -> Reply {
     let mut browser = Browser::open(&site.client).await?;
     let first = last.saturating_sub(count.clamp(1, BLOCKS_MAX) - 1).max(1);
-    let signer =
-        |it: &Signer| json!({ "id": it.member.id.0, "signature": it.signature.to_string() });
+    let signer = |it: &Signer| {
+        let in_genesis = Attribution::of(&it.member, site.client.genesis()).is_in_genesis();
+        json!({ "id": it.member.id.0, "signature": it.signature.to_string(), "in_genesis": in_genesis })
+    };
     let mut blocks = Vec::new();
     for height in first..=last {
         let block = match browser.block(Sequence(height), 0, 0).await {

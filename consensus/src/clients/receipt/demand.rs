@@ -13,14 +13,12 @@ pub struct Demand {
     named: Vec<NamedSigner>,
 }
 
-/// How many of the voters have to sign.
+/// How many of the voters have to sign. More than a quorum would prove no more, because a quorum can change the voters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SignerCount {
     /// A quorum: three of four.
     Quorum,
-    /// All of them.
-    All,
 }
 
 /// A signer as the verifier named it, with the keys that can stand for it.
@@ -105,7 +103,6 @@ impl Demand {
         let needed = match self.count {
             None => 0,
             Some(SignerCount::Quorum) => sizes.quorum(),
-            Some(SignerCount::All) => sizes.n(),
         };
         if signers.len() < needed {
             return Err(DemandError::TooFew { found: signers.len(), needed });
@@ -129,8 +126,7 @@ impl FromStr for SignerCount {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         match text {
             "quorum" => Ok(Self::Quorum),
-            "all" => Ok(Self::All),
-            _ => Err("expected quorum or all"),
+            _ => Err("expected quorum"),
         }
     }
 }

@@ -21,6 +21,7 @@ pub(super) fn write_evidence(
     height: Sequence,
     directory: &Path,
 ) -> Result<(Vec<Value>, String), CommandError> {
+    std::fs::create_dir_all(directory).map_err(|error| unwritable(directory, &error))?;
     let certificate = |ledger| certificate(home, ledger, height).map_err(unreadable);
     let Some((one, other)) = certificate(ours)?.zip(certificate(theirs)?) else {
         return Ok((
@@ -36,9 +37,7 @@ pub(super) fn write_evidence(
         // Either ledger may come from a colluder, and hold any bytes.
         let Ok(proven) = file.verify(&home.genesis) else { continue };
         let path = directory.join(proven.accusation.file_name());
-        std::fs::create_dir_all(directory)
-            .and_then(|()| std::fs::write(&path, file.to_bytes()))
-            .map_err(|error| unwritable(&path, &error))?;
+        std::fs::write(&path, file.to_bytes()).map_err(|error| unwritable(&path, &error))?;
         let signer = Attribution::of(&proven.culprit, &home.genesis);
         let mut object = signer.to_json();
         object["verdict"] = proven.accusation.verdict().name().into();

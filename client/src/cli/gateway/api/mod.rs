@@ -151,7 +151,7 @@ impl Api {
                 reading("proof", |_| self.proof(key))
             }
             ["verify"] => {
-                let count = query.parsed("signers", "quorum or all", |text| text.parse().ok())?;
+                let count = query.parsed("signers", "quorum", |text| text.parse().ok())?;
                 let demand = demand(count, &query.texts("signed_by")?, self.client.genesis())
                     .map_err(|error| Cause::Malformed.because(error))?;
                 Route {

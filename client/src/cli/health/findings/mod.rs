@@ -348,7 +348,7 @@ fn behind(cluster: &Cluster<'_>) -> Vec<Finding> {
                 severity: Severity::Impaired,
                 condition: "independent-replica-stranded",
                 problem: format!("{} is independent, and stays {blocks} blocks behind, because the others no longer have block {}.", name(row), status.height.next()),
-                advice: "Start it once with CONCLAVE_NODE_INDEPENDENT=false, by which it trusts their state.".into(),
+                advice: "Copy its data, since it will lose its old blocks. Then start it once with CONCLAVE_NODE_INDEPENDENT=false, by which it trusts their state.".into(),
             });
         }
         (blocks > BEHIND).then(|| Finding {

@@ -56,9 +56,11 @@ function item({ height, hash, parent, requests, signers, members }, before, own,
   const signed = replicas.filter(replica => signers.some(signer => signer.id === replica.id));
   const letters = () => h(".pips", { role: "img", "aria-label": `Signed by ${signed.map(it => it.name).join(", ")}` },
     replicas.map(it => h(signed.includes(it) ? "span" : "span.none", it.letter)));
+  // Only the genesis proves whose key has signed.
+  const hasNames = replicas.length <= LETTERS_MAX && signers.every(signer => signer.in_genesis);
   return h(before?.hash === parent ? "li.linked" : "li", h(height === own ? "a.block.own" : "a.block", { href: `#ledger/block/${height}` },
     h("b", number(height)),
     h("code", `${hash.slice(0, 4)} ${hash.slice(4, 8)}…`),
     height === own ? h("span.accent", "with your write") : h("span", counted(requests, "request")),
-    signers.length > 0 && (replicas.length <= LETTERS_MAX ? letters() : h("span.accent", `${signers.length} of ${members} signed`))));
+    signers.length > 0 && (hasNames ? letters() : h("span.accent", `${signers.length} of ${members} signed`))));
 }

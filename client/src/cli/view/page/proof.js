@@ -24,7 +24,7 @@ const TYPES = {
   "NEW-VIEW": { rows: ["Turn"], rule: PER_VIEW, alone: "Its blocks do not follow from the votes that it cites." },
 };
 
-/** The card. `show` takes the replica that is proven to have lied. */
+/** The card. `show` takes the replica against which there is evidence. */
 export function proof() {
   const [messages, foot] = [h(".messages"), h(".row.foot")];
   const { element, head } = card("proof", messages, foot);

@@ -79,7 +79,7 @@ export function replay(kinds) {
   /** Without its certificate, a block is shown with the votes that the replicas report. */
   async function loadSigners(block) {
     const found = await call(`chain/${block.height}/1`).catch(() => null);
-    if (found?.[0].signers.length > 0) block.signers = found[0].signers;
+    if (found?.[0].signers.length > 0 && found[0].signers.every(signer => signer.in_genesis)) block.signers = found[0].signers;
     draw();
   }
 

@@ -26,7 +26,7 @@ const SCENES = {
   proof: () => besideRing(proofOr(firstLiar(), charts())),
   vote: () => expulsion(proofOr(firstLiar(), charts())),
   comparison,
-  faults: () => faults(proofOr(({ picture, board }) => picture.replicas.find(it => it.lied && board.replicas?.[it.id] === "lies"), charts())),
+  faults: () => faults(proofOr(({ picture, board }) => picture.replicas.find(it => it.has_proof && board.replicas?.[it.id] === "lies"), charts())),
 };
 
 function create() {

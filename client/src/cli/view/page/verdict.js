@@ -51,6 +51,7 @@ function troubles(picture) {
     { has: it => it.state === "silent", one: silence, many: "do not answer" },
     { has: it => it.state === "cut", one: () => "is cut off from the others", many: "are cut off" },
     { has: it => it.lied, one: () => "is proven to have lied", many: "are proven to have lied" },
+    { has: it => it.has_proof && !it.lied, one: () => "has evidence to explain", many: "have evidence to explain" },
     { has: it => it.state === "catching_up", one: () => "is catching up", many: "are catching up" },
     { has: it => it.state === "waiting", one: () => "does not vote at the moment", many: picture.rotates ? "do not vote at the moment" : `are choosing a new ${leader}` },
   ];
@@ -63,9 +64,9 @@ function troubles(picture) {
   }).filter(Boolean);
 }
 
-/** How many more replicas may fail. A proven liar counts as failed, whatever it does now. */
+/** How many more replicas may fail. One with evidence against it counts as failed, whatever it does now. */
 function margin({ voting, quorum, replicas, proves }) {
-  const liars = replicas.filter(it => it.lied && it.state === "voting").length;
+  const liars = replicas.filter(it => it.has_proof && it.state === "voting").length;
   const spare = voting - quorum - liars;
   if (liars > 0 && spare <= 0) return "The ledger is intact, but it has no margin left for another fault.";
   if (spare <= 0) return "Nothing is lost, but one more failure would pause all writes.";
