@@ -2,8 +2,9 @@
 
 use super::fixture::*;
 use super::*;
+use crate::agreement::engine::Verifier;
 use crate::clients::server::reads::Reads;
-use crate::common::message::{Batch, Change};
+use crate::common::message::{Batch, Change, EpochEnd};
 use crate::common::types::Epoch;
 use crate::common::types::ReplicaId;
 use crate::execution::kv::Transaction;
@@ -266,4 +267,28 @@ fn a_block_of_an_epoch_that_no_block_began_halts_the_ledger() {
     };
     assert!(reason.starts_with("block 2 was decided in epoch 1,"), "{reason}");
     assert_eq!(host.executor().height(), Sequence(1));
+}
+
+#[test]
+fn an_independent_ledger_stores_only_the_end_of_an_epoch_that_fits_its_own_block() {
+    let (storage, ending) =
+        (Arc::new(MemoryStorage::new()), || change(1, 0, 1000, rejoin(1, 0, 1)));
+    let done = run_with_checkpoint(&mut open(&storage), &storage, ending()).1.unwrap();
+    let (certificate, next) = (certify(&checkpoint(0, &done)), done.next.unwrap());
+    let end =
+        EpochEnd { header: next.header, certificate, next: next.membership, batch: next.batch };
+    for (own, fits) in [(ending(), true), (committed(1, Batch::null()), false)] {
+        let mut executor = open(&Arc::new(MemoryStorage::new()));
+        run(&mut executor, own);
+        let mut host = LedgerHost::new(executor, Arc::new(Reads::<u16>::new(0)));
+        host.make_independent(Arc::new(Verifier::trusting()), genesis().cluster());
+        host.handle(LedgerTask::EpochEnds(vec![end.clone()])).unwrap();
+        let mut outputs = std::iter::from_fn(|| host.poll().unwrap());
+        assert_eq!(
+            outputs.any(|it| matches!(it, LedgerOutput::News(LedgerNews::Halted(_)))),
+            !fits
+        );
+        let stored = host.executor().reader().epoch_ends(0, 1).unwrap();
+        assert_eq!(stored.len(), usize::from(fits));
+    }
 }
