@@ -31,6 +31,9 @@ use super::output::{Failure, Format, print_page, warn};
 /// request.
 const INPUT_BYTES_MAX: u64 = 8 << 20;
 
+/// The longest wait for the replicas' status. A replica that is up answers within milliseconds.
+pub(crate) const STATUS_TIMEOUT: Duration = Duration::from_millis(1500);
+
 /// Flags of every command.
 #[derive(Debug, Default, Args)]
 pub(super) struct Common {

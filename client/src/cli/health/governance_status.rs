@@ -14,9 +14,8 @@ use serde_json::{Value, json};
 use std::time::Duration;
 use tokio::task::JoinSet;
 
-use super::STATUS_TIMEOUT;
 use super::findings::{Finding, Severity, entries, names};
-use crate::cli::common::Common;
+use crate::cli::common::{Common, STATUS_TIMEOUT};
 use crate::cli::governance::any_proposal::AnyProposal;
 use crate::cli::governance::ask;
 use crate::cli::output::{Failure, printable};

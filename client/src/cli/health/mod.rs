@@ -10,8 +10,3 @@ mod sealed;
 pub(crate) mod status;
 mod verdict;
 mod went_back;
-
-use std::time::Duration;
-
-/// The longest wait for the replicas' status. A replica that is up answers within milliseconds.
-pub(crate) const STATUS_TIMEOUT: Duration = Duration::from_millis(1500);

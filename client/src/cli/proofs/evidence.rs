@@ -21,8 +21,7 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use super::browsing::{warn_of_suspects, write_out};
-use crate::cli::common::{Common, closing, require_proofs};
-use crate::cli::health::STATUS_TIMEOUT;
+use crate::cli::common::{Common, STATUS_TIMEOUT, closing, require_proofs};
 use crate::cli::output::{Failure, Format, Table, print_json, printable};
 
 /// Arguments of `evidence`.

@@ -2,7 +2,7 @@
 
 use super::facts::{self, Verified};
 use super::receipt_reading::verify;
-use crate::cli::common::{Common, closing, require_proofs};
+use crate::cli::common::{Common, STATUS_TIMEOUT, closing, require_proofs};
 use crate::cli::output::{Failure, Format, print, print_json, printable, warn};
 use clap::Args;
 use conclave_client_lib::Client;
@@ -12,10 +12,6 @@ use conclave_consensus::clients::receipt::{Demand, Facts};
 use conclave_consensus::common::membership::Member;
 use serde_json::{Value, json};
 use std::path::PathBuf;
-use std::time::Duration;
-
-/// The wait for the status of replicas that are down.
-const STATUS_PATIENCE: Duration = Duration::from_secs(1);
 
 /// Arguments of `receipt check`.
 #[derive(Debug, Args)]
@@ -95,7 +91,7 @@ async fn confirm(client: &Client, verified: &Verified<'_>) -> Result<String, Fai
 }
 
 async fn warn_unless_independent(client: &Client, replica: &Member) {
-    let rows = client.detailed_status(STATUS_PATIENCE).await.unwrap_or_default();
+    let rows = client.detailed_status(STATUS_TIMEOUT).await.unwrap_or_default();
     let own =
         rows.iter().find(|row| row.replica.member.key == replica.key && row.replica.status.is_ok());
     if own.is_some_and(|row| row.details.as_ref().is_none_or(|it| !it.independent)) {
