@@ -153,20 +153,28 @@ impl Guarantee {
         }
     }
 
-    /// Notes all that a running process has signed or holds against others.
+    /// Notes the new headers of a correct replica after each of its steps, since it may set them aside in the next.
+    pub(super) fn note_headers<E: Simulated>(&mut self, node: &Node<E>) {
+        let Some(process) = &node.process else { return };
+        let heights = (1..=process.ledger.executor().height().0).rev().map(Sequence);
+        for header in heights.map_while(|it| process.reader.header(it).ok()?) {
+            let headers = self.headers.entry((node.id, header.height)).or_default();
+            if headers.contains(&header) {
+                break;
+            }
+            headers.push(header);
+        }
+    }
+
+    /// Notes the commit certificates of a running process, and all that it holds against others.
     pub(super) fn note_ledger<E: Simulated>(&mut self, node: &Node<E>) {
         let Some(process) = &node.process else { return };
         self.accusations.extend(process.accusations.iter().cloned());
         let heights = (1..=process.ledger.executor().height().0).map(Sequence);
         for block in heights.filter_map(|it| process.reader.block(it).ok()?) {
-            let header = block.header.clone();
-            let commits = self.commits.entry(header.height).or_default();
-            if commits.iter().all(|it| it.statement.digest != header.batch) {
+            let commits = self.commits.entry(block.header.height).or_default();
+            if commits.iter().all(|it| it.statement.digest != block.header.batch) {
                 commits.extend(wire::decode(&block.committed().proof, usize::MAX).ok());
-            }
-            let headers = self.headers.entry((node.id, header.height)).or_default();
-            if node.id >= self.colluders && !headers.contains(&header) {
-                headers.push(header);
             }
         }
     }

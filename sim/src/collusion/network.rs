@@ -324,6 +324,7 @@ impl<E: Simulated> Network<E> {
             }
         } else {
             act(node, fabric);
+            self.guarantee.note_headers(node);
         }
         if node.id == VICTIM {
             self.guarantee.follow(node, self.now);

@@ -11,7 +11,8 @@ pub(super) fn adapt(plan: &mut Plan) {
     plan.story.take_if(|(story, _)| {
         story.transfers || crate::story::UNDRAWN.iter().any(|it| it.name == story.name)
     });
-    if plan.members.is_none() {
+    // A client waits for its own replica, which these runs may remove, or keep down while they expect replies.
+    if plan.members.is_none() && plan.story.is_none() && plan.bandwidth.is_none() {
         let correct = Vec::from_iter(
             (0..plan.n).filter(|id| plan.traitors.iter().all(|(liar, _)| liar != id)),
         );
