@@ -2,6 +2,7 @@
 
 pub(crate) mod call_text;
 pub(crate) mod json_input;
+pub(crate) mod listening;
 pub(crate) mod observer;
 pub(crate) mod receipt_file;
 pub(crate) mod sealed_values;

@@ -15,8 +15,8 @@ use std::path::PathBuf;
 use super::decision::{Decision, decide};
 use super::{addresses, ask, checks, readiness, repeated};
 use crate::cli::common::Common;
+use crate::cli::common::listening::serves;
 use crate::cli::common::receipt_file::ReceiptTo;
-use crate::cli::health::findings::entries::serves;
 use crate::cli::output::{Failure, warn};
 
 /// Arguments of `replica`.

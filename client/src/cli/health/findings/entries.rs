@@ -1,13 +1,12 @@
 //! Compares what the ledger says of each replica with what its node and its peers report.
 
 use conclave_client_lib::client::DetailedStatus;
-use conclave_config::Address;
 use conclave_consensus::clients::frames::client_wire::HomeStatus;
 use conclave_consensus::execution::governance::{Overview, Seating};
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 
 use super::{Finding, Severity, name, names, words};
+use crate::cli::common::listening::serves;
 
 /// All differences. `rows` are those of voters, learners and observers.
 pub(crate) fn differences(rows: &[&DetailedStatus], overview: Option<&Overview>) -> Vec<Finding> {
@@ -148,14 +147,6 @@ fn listening(row: &DetailedStatus, home: &HomeStatus, rows: &[&DetailedStatus]) 
         )
     };
     Some(Finding { severity, condition: "address-differs", problem, advice: advice.into() })
-}
-
-/// Whether a node that listens on this socket may get the packets for an address without any forwarding.
-pub(crate) fn serves(socket: SocketAddr, address: &str) -> bool {
-    address.parse::<Address>().is_ok_and(|address| {
-        address.port() == socket.port()
-            && (socket.ip().is_unspecified() || address.socket().is_none_or(|it| it == socket))
-    })
 }
 
 fn ignored_files(row: &DetailedStatus, home: &HomeStatus) -> Option<Finding> {
