@@ -130,8 +130,9 @@ fn replay(replicas: u16) -> Value {
 fn chain(replicas: u16) -> Value {
     let hex = |number: u64| format!("{:016x}", number.wrapping_mul(0x9e37_79b9_7f4a_7c15));
     let signers = (0..replicas).filter(|id| *id != SILENT).take(usize::from(2 * replicas / 3 + 1));
-    let signers: Vec<Value> =
-        signers.map(|id| json!({ "id": id, "signature": hex(id.into()) })).collect();
+    let signers: Vec<Value> = signers
+        .map(|id| json!({ "id": id, "signature": hex(id.into()), "in_genesis": true }))
+        .collect();
     let block = |height: u64| {
         json!({
             "height": height, "hash": hex(height), "parent": hex(height - 1), "requests": 17, "mark": "proven",
