@@ -12,7 +12,7 @@
 //! | [`run`]         | one seed from beginning to end                                                                |
 //! | [`hunt`]        | many runs: over seeds, over planted mistakes, and over crash points                           |
 //! | [`plan`]        | what a seed means                                                                             |
-//! | [`world`]       | the event loop, the faults, healing, and the end                                              |
+//! | [`world`]       | the event loop, the faults, healing, and the end; the world of colluding replicas             |
 //! | [`fabric`]      | time, the queue of events, the links, and the trace                                           |
 //! | [`node`]        | one replica, with its disks, its home, and a file for each thread of a real node              |
 //! | [`engine`]      | what differs between the protocols                                                            |
@@ -26,7 +26,6 @@
 //! | [`mistakes`]    | the bugs that can be planted in the product                                                   |
 //! | [`scenario`]    | the worked problems of the field, as diagrams                                                 |
 //! | [`twins`]       | two correct replicas with one key, partitions and leaders enumerated                          |
-//! | [`collusion`]   | two or three of four replicas against an independent one and its clients                      |
 
 #![allow(
     clippy::wildcard_enum_match_arm,
@@ -37,7 +36,6 @@ pub mod adversary;
 pub mod application;
 pub mod check;
 pub mod client;
-pub mod collusion;
 pub mod coverage;
 pub mod engine;
 pub mod fabric;

@@ -1,10 +1,9 @@
 //! One seed from beginning to end.
 
 use super::check::Violation;
-use super::collusion;
 use super::engine::Simulated;
 use super::plan::{Options, Plan};
-use super::world::{Outcome, World};
+use super::world::{Outcome, World, collusion};
 use conclave_config::Protocol;
 use conclave_consensus::agreement::pbft::Pbft;
 use conclave_consensus::agreement::raft::Raft;

@@ -411,7 +411,6 @@ mod tests {
             "sim/src/check/seals.rs",
             "sim/src/check/store",
             "sim/src/application",
-            "sim/src/collusion",
             "sim/src/world",
         ] {
             names_below(part, "reached!(\"", &mut found);

@@ -1,7 +1,7 @@
 //! The mistakes in independent replicas, in the clients that demand their word, and in verdicts.
 
 use super::{Mistake, SEED, Shape, mistake};
-use crate::collusion::{CLIENTS, EVIDENCE, LEDGER};
+use crate::world::collusion::{CLIENTS, EVIDENCE, LEDGER};
 use conclave_config::Protocol;
 
 const fn against(colluders: u16) -> [Shape; 2] {

@@ -83,7 +83,7 @@ pub struct Options {
     pub length: Length,
     /// Whether all replicas are independent, and clients demand the word of one.
     pub independent: bool,
-    /// How many of four replicas [collude](super::collusion) against an independent one, in place of all other faults.
+    /// How many of four replicas [collude](super::world::collusion) against an independent one, in place of all other faults.
     pub colluders: Option<u16>,
 }
 

@@ -6,6 +6,7 @@
 
 pub(crate) mod backups;
 pub(crate) mod browsing;
+pub mod collusion;
 mod members;
 mod proving;
 mod quiet;

@@ -1,6 +1,6 @@
 //! Two or three of four replicas collude against the fourth, which is independent, and against its clients.
 //!
-//! As with [twins](super::twins), the colluders are correct processes that share keys, so every lie is one that the product's own
+//! As with [twins](crate::twins), the colluders are correct processes that share keys, so every lie is one that the product's own
 //! code can tell: results, reads, pages, changes, blocks, checkpoints and states of another history. A run has three parts.
 //!
 //! 1. All four replicas work together, unless the victim is away from the start.
@@ -21,10 +21,10 @@ mod network;
 pub use guarantee::{CLIENTS, EVIDENCE, LEDGER, RECEIPTS};
 
 use self::network::{Branch, Network};
-use super::engine::Simulated;
-use super::keys;
-use super::random::Random;
-use super::world::Outcome;
+use super::Outcome;
+use crate::engine::Simulated;
+use crate::keys;
+use crate::random::Random;
 use conclave_config::Protocol;
 use conclave_consensus::agreement::engine::Committed;
 use conclave_consensus::agreement::statements::certificate::{CommitCertificate, Statement};
@@ -39,7 +39,7 @@ use std::sync::Arc;
 const VICTIM: u16 = 3;
 
 /// Runs a seed with so many colluders, and writes what happens.
-pub(super) fn play<E: Simulated>(
+pub(crate) fn play<E: Simulated>(
     seed: u64,
     colluders: u16,
     trace: Option<Box<dyn Write>>,
