@@ -3,7 +3,7 @@
 //! A replica may lie. A finding about the whole cluster therefore rests on how many replicas report the same, a height
 //! counts as reached if f+1 replicas report it, and texts from replicas are cut.
 
-mod entries;
+pub(crate) mod entries;
 mod ledgers;
 mod links;
 mod machines;
