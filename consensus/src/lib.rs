@@ -3,7 +3,7 @@
 //! | folder         | what it does                                                           |
 //! |----------------|------------------------------------------------------------------------|
 //! | [`common`]     | the types, messages, members and quorums that all other folders share  |
-//! | [`agreement`]  | decides which batch comes next, by PBFT or Raft                        |
+//! | [`agreement`]  | decides which batch comes next: PBFT, Tendermint, Raft and relatives   |
 //! | [`execution`]  | makes blocks and a state of the decided batches                        |
 //! | [`state_sync`] | fetches certified state for replicas that are far behind               |
 //! | [`clients`]    | what clients ask, are told and can prove                               |

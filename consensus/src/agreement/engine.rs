@@ -27,6 +27,7 @@ use conclave_crypto::{mistake, reached};
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
+use std::convert::Infallible;
 use std::fmt;
 use std::sync::Arc;
 
@@ -99,6 +100,39 @@ pub enum Input<M> {
     /// The operator's consent to a version, which the ledger holds durably. If it was given before this start, it comes
     /// before any message.
     Consent(Signed<Consent>),
+}
+
+impl<M> Input<M> {
+    /// The same input for an engine that this one wraps, and that has messages of another type.
+    ///
+    /// # Errors
+    /// The sender of a message that `map` does not convert, and what `map` returns in its place.
+    pub fn try_map_message<N, E>(
+        self,
+        map: impl FnOnce(M) -> Result<N, E>,
+    ) -> Result<Input<N>, (ReplicaId, E)> {
+        Ok(match self {
+            Self::Message { from, message } => {
+                Input::Message { from, message: map(message).map_err(|other| (from, other))? }
+            }
+            Self::Requests(requests) => Input::Requests(requests),
+            Self::Unanswered(request, executed) => Input::Unanswered(request, executed),
+            Self::Tick { monotonic_ms, wall } => Input::Tick { monotonic_ms, wall },
+            Self::Read(token) => Input::Read(token),
+            Self::TransferLeadership => Input::TransferLeadership,
+            Self::Executed(height) => Input::Executed(height),
+            Self::Checkpointed(checkpointed) => Input::Checkpointed(checkpointed),
+            Self::Installed { certificate, next, proof } => {
+                Input::Installed { certificate, next, proof }
+            }
+            Self::Unserved => Input::Unserved,
+            Self::Connected(peer) => Input::Connected(peer),
+            Self::Checked { batch, valid } => Input::Checked { batch, valid },
+            Self::Proven(liar) => Input::Proven(liar),
+            Self::Roster(roster) => Input::Roster(roster),
+            Self::Consent(consent) => Input::Consent(consent),
+        })
+    }
 }
 
 /// A checkpoint that the ledger executed.
@@ -206,8 +240,18 @@ impl<M> Effect<M> {
     /// The same effect for an engine that wraps this one and has messages of another type; `None` for a Send.
     #[must_use]
     pub fn without_message<N>(self) -> Option<Effect<N>> {
-        Some(match self {
-            Self::Send { .. } => return None,
+        self.try_map_message(|_| Err(())).ok()
+    }
+
+    /// The same effect, with its message wrapped if it has one.
+    pub(crate) fn map_message<N>(self, wrap: impl FnOnce(M) -> N) -> Effect<N> {
+        let Ok(effect) = self.try_map_message(|message| Ok::<_, Infallible>(wrap(message)));
+        effect
+    }
+
+    fn try_map_message<N, E>(self, map: impl FnOnce(M) -> Result<N, E>) -> Result<Effect<N>, E> {
+        Ok(match self {
+            Self::Send { to, message, after } => Effect::Send { to, message: map(message)?, after },
             Self::Persist(record) => Effect::Persist(record),
             Self::Commit { committed, after } => Effect::Commit { committed, after },
             Self::ReadReady { token, sequence } => Effect::ReadReady { token, sequence },

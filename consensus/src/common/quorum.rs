@@ -23,7 +23,11 @@ impl Faults {
     /// The faults that a cluster with this protocol in its genesis tolerates.
     #[must_use]
     pub fn tolerated_by(protocol: &str) -> Self {
-        if protocol == "raft" { Self::Crash } else { Self::Byzantine }
+        if matches!(protocol, "raft" | "paxos" | "vsr" | "zab") {
+            Self::Crash
+        } else {
+            Self::Byzantine
+        }
     }
 
     /// Whether signatures protect against faulty replicas: answers carry a proof for third parties, and lies can be

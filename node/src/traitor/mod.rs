@@ -219,28 +219,11 @@ impl<E: Honest> Traitor<E> {
 }
 
 fn heard<M>(input: Input<TraitorMessage<M>>) -> Option<Input<M>> {
-    Some(match input {
-        Input::Message { from, message: TraitorMessage::Message(message) } => {
-            Input::Message { from, message }
-        }
-        Input::Message { message: TraitorMessage::Raw(_), .. } => return None,
-        Input::Requests(requests) => Input::Requests(requests),
-        Input::Unanswered(request, executed) => Input::Unanswered(request, executed),
-        Input::Tick { monotonic_ms, wall } => Input::Tick { monotonic_ms, wall },
-        Input::Read(token) => Input::Read(token),
-        Input::TransferLeadership => Input::TransferLeadership,
-        Input::Executed(height) => Input::Executed(height),
-        Input::Checkpointed(checkpointed) => Input::Checkpointed(checkpointed),
-        Input::Installed { certificate, next, proof } => {
-            Input::Installed { certificate, next, proof }
-        }
-        Input::Unserved => Input::Unserved,
-        Input::Roster(roster) => Input::Roster(roster),
-        Input::Consent(consent) => Input::Consent(consent),
-        Input::Connected(peer) => Input::Connected(peer),
-        Input::Checked { batch, valid } => Input::Checked { batch, valid },
-        Input::Proven(culprit) => Input::Proven(culprit),
-    })
+    let honest = |message| match message {
+        TraitorMessage::Message(message) => Ok(message),
+        TraitorMessage::Raw(_) => Err(()),
+    };
+    input.try_map_message(honest).ok()
 }
 
 impl<E: Honest> fmt::Display for Traitor<E> {

@@ -35,8 +35,26 @@ pub(super) enum Role {
         /// Whether the previous leader asked for this election.
         transfer: bool,
     },
+    /// Collects promises and a log, as the candidate of a [relative](super::family) does.
+    Claimant,
     /// Replicates its log.
     Leader(Box<Leadership>),
+}
+
+/// The settings in which Raft's [relatives](super::family) differ from it.
+#[derive(Clone, Copy)]
+pub(super) struct Manner {
+    /// Whether the end of the election timeout begins an election of this file.
+    pub(super) holds_elections: bool,
+    /// Whether a follower waits for one to two election timeouts, and not for exactly one.
+    pub(super) waits_at_random: bool,
+    /// Whether a leader proposes requests before its blank entry is decided.
+    pub(super) proposes_at_once: bool,
+}
+
+impl Manner {
+    pub(super) const RAFT: Self =
+        Self { holds_elections: true, waits_at_random: true, proposes_at_once: true };
 }
 
 /// SplitMix64 (Steele et al., 2014): election timeouts need to differ, not to be secret.
@@ -100,12 +118,16 @@ impl Raft {
 
     /// §5.2: "election timeouts are chosen randomly from a fixed interval".
     pub(super) fn restart_election_timer(&mut self) {
-        let timeout_ms = self.backed_off_timeout_ms();
-        self.election_due_ms = self.now_ms + timeout_ms + self.random.below(timeout_ms);
+        self.election_due_ms = self.draw_due_ms(self.backed_off_timeout_ms());
+    }
+
+    fn draw_due_ms(&mut self, timeout_ms: u64) -> u64 {
+        let spread_ms = if self.manner.waits_at_random { timeout_ms } else { 0 };
+        self.now_ms + timeout_ms + self.random.below(spread_ms)
     }
 
     /// Records term and vote; every later message waits for that.
-    fn enter_term(&mut self, term: Term, vote: Option<ReplicaId>) {
+    pub(super) fn enter_term(&mut self, term: Term, vote: Option<ReplicaId>) {
         if term > self.term {
             self.leader = None;
             self.following.start_term();
@@ -224,7 +246,7 @@ impl Raft {
             Role::Candidate { transfer, .. } => {
                 self.send(To::Others, Message::RequestVote { term, last, transfer });
             }
-            Role::Follower | Role::Leader(_) => {}
+            Role::Follower | Role::Claimant | Role::Leader(_) => {}
         }
     }
 
@@ -301,7 +323,7 @@ impl Raft {
     /// Stands for election soon, because a candidate's log is behind this one: perhaps only this replica can win. A
     /// follower that voted for another candidate of this term does not get in its way, unless that one led and is
     /// silent now.
-    fn stand_instead(&mut self) {
+    pub(super) fn stand_instead(&mut self) {
         let silent = |vote| vote == self.id || self.leader == Some(vote);
         if matches!(self.role, Role::Follower) && self.vote.is_none_or(silent) {
             self.wait_no_longer_than_plain();
@@ -310,8 +332,7 @@ impl Raft {
 
     /// Shortens a backed-off wait for the next election to that of a plain election timeout.
     pub(super) fn wait_no_longer_than_plain(&mut self) {
-        let timeout_ms = self.election_timeout_ms();
-        let due_ms = self.now_ms + timeout_ms + self.random.below(timeout_ms);
+        let due_ms = self.draw_due_ms(self.election_timeout_ms());
         self.election_due_ms = self.election_due_ms.min(due_ms);
     }
 
@@ -342,7 +363,11 @@ impl Raft {
         match &self.role {
             Role::PreCandidate(votes) if votes.len() >= majority => self.stand_for_election(false),
             Role::Candidate { votes, .. } if votes.len() >= needed => self.lead(),
-            Role::PreCandidate(_) | Role::Candidate { .. } | Role::Follower | Role::Leader(_) => {}
+            Role::PreCandidate(_)
+            | Role::Candidate { .. }
+            | Role::Follower
+            | Role::Claimant
+            | Role::Leader(_) => {}
         }
     }
 }

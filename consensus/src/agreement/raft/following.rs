@@ -63,12 +63,8 @@ impl Following {
 
 /// Whether a message can be one of a correct replica.
 pub(super) fn check(message: &Message) -> Result<(), Reject> {
-    let term_of = |entry: &Entry| entry.term;
-    if let Message::Append(Append { term, previous, entries, .. }) = message {
-        let terms = std::iter::once(previous.term).chain(entries.iter().map(term_of));
-        if !terms.chain([*term]).is_sorted() {
-            return Err(Reject::Protocol("terms fall in a log"));
-        }
+    if let Message::Append(append) = message {
+        check_terms(append)?;
     }
     if let Message::Forward(requests) = message
         && requests.len() > FORWARD_ITEMS_MAX
@@ -81,6 +77,12 @@ pub(super) fn check(message: &Message) -> Result<(), Reject> {
         return Err(Reject::Protocol("a decided entry without its term"));
     }
     Ok(())
+}
+
+/// Whether the terms of an APPEND can be those of a log.
+pub(super) fn check_terms(Append { term, previous, entries, .. }: &Append) -> Result<(), Reject> {
+    let terms = std::iter::once(previous.term).chain(entries.iter().map(|entry| entry.term));
+    terms.chain([*term]).is_sorted().then_some(()).ok_or(Reject::Protocol("terms fall in a log"))
 }
 
 impl Raft {

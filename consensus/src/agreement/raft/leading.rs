@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 /// Bytes of entries in one APPEND, unless a single one is larger.
-const APPEND_BYTES_MAX: usize = bytes(2 << 20);
+pub(super) const APPEND_BYTES_MAX: usize = bytes(2 << 20);
 /// Bytes of entries on their way to one follower: half of what a follower queues of one peer's frames.
 const IN_FLIGHT_BYTES_MAX: usize = bytes(16 << 20);
 

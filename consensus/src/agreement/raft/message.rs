@@ -54,6 +54,16 @@ pub struct Append {
     pub executed: Sequence,
 }
 
+impl Append {
+    /// The batches of the entries.
+    pub(super) fn payloads(&self) -> Vec<Payload> {
+        let payload = |(place, entry): (u64, &Entry)| {
+            Payload::batch(self.previous.index.plus(place), &entry.batch)
+        };
+        (1..).zip(&self.entries).map(payload).collect()
+    }
+}
+
 /// A checkpoint that a replica's disk holds: its height, and a digest of header and state root.
 pub type CheckpointDigest = (Sequence, Digest);
 
@@ -186,11 +196,8 @@ impl Message {
 
     /// The batches and large requests in the message.
     pub(super) fn payloads(&self) -> Vec<Payload> {
-        if let Self::Append(Append { previous, entries, .. }) = self {
-            let payload = |(place, entry): (u64, &Entry)| {
-                Payload::batch(previous.index.plus(place), &entry.batch)
-            };
-            (1..).zip(entries).map(payload).collect()
+        if let Self::Append(append) = self {
+            append.payloads()
         } else if let Self::Decided { index, entry } = self {
             vec![Payload::batch(*index, &entry.batch)]
         } else if let Self::Forward(requests) = self {

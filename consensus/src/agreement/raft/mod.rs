@@ -23,6 +23,7 @@
 //! | `consenting`  | consents to a higher cluster version                                      |
 //! | `log`, `record`, `recovery` | the log in memory, on disk, and back                        |
 //! | `inspection`  | what the journal of a stopped replica holds beyond a ledger               |
+//! | [`family`]    | Paxos, VSR and ZAB, which replace `election` and share the rest           |
 //! | `rules`       | the conditions of all these, in which the simulator can plant mistakes   |
 //!
 //! | Figure 2      | here                                                                     |
@@ -55,6 +56,7 @@ mod contradiction;
 mod election;
 mod epochs;
 mod false_alarms;
+pub mod family;
 mod fetching;
 mod following;
 mod inspection;
@@ -74,7 +76,7 @@ mod transfer;
 
 use self::checkpoint::Checkpoints;
 use self::consenting::Consenting;
-use self::election::{Random, Role};
+use self::election::{Manner, Random, Role};
 use self::epochs::Epochs;
 use self::fetching::Fetching;
 use self::following::Following;
@@ -126,6 +128,7 @@ pub struct Raft {
     /// The voters of the ledger's epoch.
     membership: Arc<Membership>,
     verifier: Arc<Verifier>,
+    manner: Manner,
 
     // Persistent state on all servers (Figure 2).
     term: Term,
@@ -253,6 +256,44 @@ impl Raft {
         }
     }
 
+    /// Takes one step, checks the invariants, and returns the effects.
+    fn step(&mut self, act: impl FnOnce(&mut Self)) -> Vec<Effect<Message>> {
+        if self.halted {
+            return Vec::new();
+        }
+        let before = self.before_step();
+        act(self);
+        if !self.halted {
+            self.assert_step(&before);
+        }
+        std::mem::take(&mut self.out)
+    }
+
+    fn on_input(&mut self, input: Input<Message>) {
+        match input {
+            Input::Requests(requests) => self.on_requests(requests),
+            Input::Unanswered(request, executed) => self.on_unanswered(request, executed),
+            Input::Message { from, message } => self.on_message(from, message),
+            Input::Tick { monotonic_ms, wall } => self.on_tick(monotonic_ms, wall),
+            Input::Read(token) => self.on_read(token),
+            Input::TransferLeadership => self.on_transfer_leadership(),
+            Input::Executed(sequence) => self.on_executed(sequence),
+            Input::Checkpointed(checkpointed) => self.on_checkpointed(&checkpointed),
+            Input::Connected(peer) => {
+                self.false_alarms.on_connected(peer);
+                self.on_connected(peer);
+            }
+            Input::Installed { certificate, next, proof } => {
+                self.on_installed(certificate, next, &proof)
+            }
+            Input::Roster(roster) => self.on_roster(roster),
+            Input::Consent(consent) => self.on_own_consent(consent),
+            Input::Unserved => self.on_unserved(),
+            // This engine never emits a Check, and its `decode` proves nothing against anybody.
+            Input::Checked { .. } | Input::Proven(_) => {}
+        }
+    }
+
     fn on_message(&mut self, from: ReplicaId, message: Message) {
         self.false_alarms.on_message(from, self.now_ms);
         match message {
@@ -299,7 +340,9 @@ impl Raft {
             self.tick_following();
             self.tick_forwarding();
             self.tick_fetching();
-            self.tick_election();
+            if self.manner.holds_elections {
+                self.tick_election();
+            }
         }
         self.tick_peers();
         self.propose();
@@ -328,7 +371,9 @@ impl Raft {
         let observes = self.roster.learner(self.id).is_some_and(|it| it.stage == Stage::Observing);
         match self.role {
             Role::Leader(_) => ReplicaRole::Leader,
-            Role::PreCandidate(_) | Role::Candidate { .. } => ReplicaRole::Candidate,
+            Role::PreCandidate(_) | Role::Candidate { .. } | Role::Claimant => {
+                ReplicaRole::Candidate
+            }
             Role::Follower if self.has_left() => ReplicaRole::Removed,
             Role::Follower if observes || self.is_removed() => ReplicaRole::Observer,
             Role::Follower if self.is_voter(self.id) => ReplicaRole::Follower,
@@ -352,36 +397,7 @@ impl Engine for Raft {
     type Progress = ();
 
     fn handle(&mut self, input: Input<Message>) -> Vec<Effect<Message>> {
-        if self.halted {
-            return Vec::new();
-        }
-        let before = self.before_step();
-        match input {
-            Input::Requests(requests) => self.on_requests(requests),
-            Input::Unanswered(request, executed) => self.on_unanswered(request, executed),
-            Input::Message { from, message } => self.on_message(from, message),
-            Input::Tick { monotonic_ms, wall } => self.on_tick(monotonic_ms, wall),
-            Input::Read(token) => self.on_read(token),
-            Input::TransferLeadership => self.on_transfer_leadership(),
-            Input::Executed(sequence) => self.on_executed(sequence),
-            Input::Checkpointed(checkpointed) => self.on_checkpointed(&checkpointed),
-            Input::Connected(peer) => {
-                self.false_alarms.on_connected(peer);
-                self.on_connected(peer);
-            }
-            Input::Installed { certificate, next, proof } => {
-                self.on_installed(certificate, next, &proof)
-            }
-            Input::Roster(roster) => self.on_roster(roster),
-            Input::Consent(consent) => self.on_own_consent(consent),
-            Input::Unserved => self.on_unserved(),
-            // This engine never emits a Check, and its `decode` proves nothing against anybody.
-            Input::Checked { .. } | Input::Proven(_) => {}
-        }
-        if !self.halted {
-            self.assert_step(&before);
-        }
-        std::mem::take(&mut self.out)
+        self.step(|raft| raft.on_input(input))
     }
 
     fn observe_links(&mut self, links: &dyn Links) {

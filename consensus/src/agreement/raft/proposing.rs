@@ -171,6 +171,7 @@ impl Raft {
         let Role::Leader(leadership) = &self.role else { return false };
         let last = self.log.last().index;
         leadership.transfer.is_none()
+            && (self.manner.proposes_at_once || self.decided >= leadership.first)
             && last.0 - self.decided.0 < self.epochs.last().limits.in_flight_max
             && self.decided.0.saturating_sub(self.executed.0) < UNEXECUTED_MAX
             && self.checkpoint_lag.allows_batch(self.now_ms)

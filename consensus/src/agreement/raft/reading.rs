@@ -72,7 +72,11 @@ impl Raft {
                 leadership.reads.waiting.push(token);
                 self.start_reading();
             }
-            Role::Leader(_) | Role::Follower | Role::PreCandidate(_) | Role::Candidate { .. } => {
+            Role::Leader(_)
+            | Role::Follower
+            | Role::PreCandidate(_)
+            | Role::Candidate { .. }
+            | Role::Claimant => {
                 self.out.push(Effect::ReadRefused(token));
             }
         }

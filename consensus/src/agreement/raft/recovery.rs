@@ -2,7 +2,7 @@
 
 use super::checkpoint::Checkpoints;
 use super::consenting::Consenting;
-use super::election::{Random, Role};
+use super::election::{Manner, Random, Role};
 use super::epochs::Epochs;
 use super::fetching::Fetching;
 use super::following::Following;
@@ -142,6 +142,16 @@ impl Raft {
         tip: &LedgerTip,
         now: Timestamp,
     ) -> Result<(Self, Vec<Effect<Message>>), RecoverError> {
+        Self::recover_in(Manner::RAFT, config, journal, tip, now)
+    }
+
+    pub(super) fn recover_in(
+        manner: Manner,
+        config: RaftConfig,
+        journal: Vec<(JournalKey, Vec<u8>)>,
+        tip: &LedgerTip,
+        now: Timestamp,
+    ) -> Result<(Self, Vec<Effect<Message>>), RecoverError> {
         let journal = Journal(journal.into_iter().collect());
         let initial = journal.read::<Initial>(record::INITIAL)?.ok_or(RecoverError::Missing)?;
         if initial.version != record::VERSION {
@@ -163,7 +173,7 @@ impl Raft {
         }
         let epochs = journal.epochs(&config.genesis, &log)?;
         let peers = Peers::new(journal.replicas(&config.genesis, config.id)?);
-        let mut engine = Self::at(config, term_and_vote, (log, epochs, peers), tip, now);
+        let mut engine = Self::at(manner, config, term_and_vote, (log, epochs, peers), tip, now);
         if tip.height < base && engine.peers.others.is_empty() {
             return Err(RecoverError::LedgerLost { journal: base, ledger: tip.height });
         }
@@ -176,6 +186,7 @@ impl Raft {
     }
 
     fn at(
+        manner: Manner,
         config: RaftConfig,
         term_and_vote: TermAndVote,
         (log, epochs, peers): (Log, Epochs, Peers),
@@ -196,6 +207,7 @@ impl Raft {
             roster: Arc::new(roster),
             membership: Arc::new(tip.membership.clone()),
             verifier: Arc::new(Verifier::trusting()),
+            manner,
             term: term_and_vote.term,
             vote: term_and_vote.vote,
             log,

@@ -62,12 +62,16 @@ impl Raft {
     }
 
     pub(super) fn on_timeout_now(&mut self, from: ReplicaId, term: Term) {
-        if !self.refuses_earlier_term(from, term)
+        if self.accepts_transfer(from, term) {
+            self.stand_for_election(true);
+        }
+    }
+
+    /// Returns whether a TIMEOUT-NOW is from this replica's leader, and this replica can take over.
+    pub(super) fn accepts_transfer(&mut self, from: ReplicaId, term: Term) -> bool {
+        !self.refuses_earlier_term(from, term)
             && term == self.term
             && self.leader == Some(from)
             && self.may_lead()
-        {
-            self.stand_for_election(true);
-        }
     }
 }
