@@ -56,7 +56,7 @@ pub use parse::nearest::nearest;
 pub use program::date::date;
 pub use program::exit_code::ExitCode;
 pub use program::shell::shell_word;
-pub use protocol::{CommitCertificateText, Protocol};
+pub use protocol::{Algorithm, CommitCertificateText, Protocol};
 
 // These flat names were released, and stay for programs outside the workspace.
 pub use genesis::{assemble, join_file, text as genesis_text, warnings as genesis_warnings};

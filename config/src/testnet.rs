@@ -25,7 +25,7 @@ use crate::home::{self, NewReplica};
 use crate::parse::address::{Address, AddressError};
 use crate::parse::document::shown;
 use crate::parse::name;
-use crate::protocol::Protocol;
+use crate::protocol::{Algorithm, Protocol};
 use conclave_consensus::common::limits;
 use conclave_consensus::common::membership::{
     ClientEntry, Genesis, Limits, Member, Membership, Role,
@@ -133,13 +133,26 @@ pub fn testnet<E: From<ConfigError>>(
 pub fn testnet_at<E: From<ConfigError>>(
     options: &TestnetOptions,
     version: ClusterVersion,
+    prepare: impl FnMut(&NewReplica<'_>) -> Result<(), E>,
+) -> Result<Testnet, E> {
+    testnet_with(options.protocol.into(), options, version, prepare)
+}
+
+/// As [`testnet_at`], with this algorithm in place of the options' protocol.
+///
+/// # Errors
+/// As [`testnet`].
+pub fn testnet_with<E: From<ConfigError>>(
+    algorithm: Algorithm,
+    options: &TestnetOptions,
+    version: ClusterVersion,
     mut prepare: impl FnMut(&NewReplica<'_>) -> Result<(), E>,
 ) -> Result<Testnet, E> {
-    let organizations = check(options)?;
+    let organizations = check(algorithm, options)?;
     let keys: Vec<SecretKey> =
         (0..options.replicas + options.clients).map(|_| SecretKey::generate()).collect();
     let (replica_keys, client_keys) = keys.split_at(options.replicas);
-    let genesis = genesis(options, &organizations, replica_keys, client_keys)?;
+    let genesis = genesis(algorithm, options, &organizations, replica_keys, client_keys)?;
     let existed = require_vacant(&options.out)?;
     let made = write(&options.out, &genesis, version, replica_keys, client_keys, &mut prepare);
     if made.is_err() {
@@ -157,9 +170,9 @@ pub fn testnet_at<E: From<ConfigError>>(
 }
 
 /// Checks what can be checked before anything is made, and gives the organizations.
-fn check(options: &TestnetOptions) -> Result<Vec<String>, ConfigError> {
+fn check(algorithm: Algorithm, options: &TestnetOptions) -> Result<Vec<String>, ConfigError> {
     let refuse = |message: String| Err(ConfigError::Option(message));
-    if let Err(expected) = options.protocol.check_replicas(options.replicas) {
+    if let Err(expected) = algorithm.check_replicas(options.replicas) {
         return refuse(format!("--replicas is {}; {expected}", options.replicas));
     }
     if options.clients > CLIENTS_MAX {
@@ -224,6 +237,7 @@ fn organizations(options: &TestnetOptions) -> Result<Vec<String>, ConfigError> {
 }
 
 fn genesis(
+    algorithm: Algorithm,
     options: &TestnetOptions,
     organizations: &[String],
     replica_keys: &[SecretKey],
@@ -259,7 +273,7 @@ fn genesis(
     organizations.sort();
     Ok(Genesis {
         name: name::canonical(&options.name),
-        protocol: options.protocol.name().to_owned(),
+        protocol: algorithm.name().to_owned(),
         limits: options.limits.clone(),
         organizations,
         membership: Membership { epoch: Epoch(0), first: 0, members },

@@ -20,7 +20,8 @@ use conclave_config::program::command_line::{
 use conclave_config::{ExitCode, Protocol};
 use conclave_consensus::agreement::byzantine::{EngineConfig, RecoverError};
 use conclave_consensus::agreement::pbft::Pbft;
-use conclave_consensus::agreement::raft::{Raft, RaftConfig};
+use conclave_consensus::agreement::raft::RaftConfig;
+use conclave_consensus::agreement::raft::family::Family;
 use conclave_consensus::agreement::tendermint::Tendermint;
 use std::io::{ErrorKind, IsTerminal, Read, Write as _};
 use std::path::PathBuf;
@@ -273,9 +274,10 @@ fn unrecoverable(error: RecoverError) -> Unrecoverable {
     }
 }
 
-fn recover_raft(from: Recovery) -> Recovered<Raft> {
+/// Raft, or the relative of it that the genesis names.
+fn recover_raft(from: Recovery) -> Recovered<Family> {
     let Recovery { id, genesis, seed, records, tip, now, .. } = from;
-    Raft::recover(RaftConfig { id, genesis, seed }, records, &tip, now).map_err(|error| {
+    Family::recover(RaftConfig { id, genesis, seed }, records, &tip, now).map_err(|error| {
         let reason = error.to_string();
         if error.is_of_the_journal() {
             Unrecoverable::Journal(reason)

@@ -5,7 +5,7 @@ use conclave_client::Client;
 use conclave_client::cli::for_demo::{Loops, Process, Testnet, find_program, log_to};
 use conclave_client::cli::output::Failure;
 use conclave_config::home::client_config::ClientHome;
-use conclave_config::{ExitCode, Protocol};
+use conclave_config::{Algorithm, ExitCode};
 use std::fs::{File, read_to_string};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -49,7 +49,7 @@ impl Programs {
 
     /// Starts a testnet, and waits until it is ready for a load.
     pub(super) async fn start(&self, case: &Case, directory: TempDir) -> Result<Cluster, Failure> {
-        let protocol = if case.system == System::Raft { Protocol::Raft } else { Protocol::Pbft };
+        let protocol = if case.system == System::Raft { Algorithm::Raft } else { Algorithm::Pbft };
         let node =
             if case.load.calls_the_bank() { &find("conclave-bank-node")? } else { &self.node };
         let testnet = Testnet::start(node, directory, protocol, case.replicas).await?;

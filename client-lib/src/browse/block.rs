@@ -176,8 +176,8 @@ impl Browser {
 
     /// Checks a commit certificate with the members of the block's epoch.
     fn signers(&self, header: &BlockHeader, certificate: &[u8]) -> Result<Vec<Signer>, NoReply> {
-        let protocol = self.client.genesis().protocol.parse::<Protocol>();
-        let (Some(members), Ok(protocol)) = (self.members_at(header), protocol) else {
+        let protocol = Protocol::of(self.client.genesis());
+        let Some(members) = self.members_at(header) else {
             return Ok(Vec::new());
         };
         // A commit certificate does not depend on which replica led first.

@@ -2,7 +2,7 @@
 //! command lines of both, so that they take the same flags and end in the same way.
 
 use clap::{Args, Parser};
-use conclave_config::{ExitCode, Protocol};
+use conclave_config::{Algorithm, ExitCode, Protocol};
 use conclave_consensus::common::quorum::Faults;
 use std::net::SocketAddr;
 use std::os::unix::process::CommandExt as _;
@@ -74,13 +74,13 @@ impl Demo {
 }
 
 fn protocol_that_tolerates_lies(name: &str) -> Result<Protocol, String> {
-    let protocol = name.parse::<Protocol>().map_err(|error| error.to_string())?;
+    let protocol = name.parse::<Algorithm>().map_err(|error| error.to_string())?;
     if !Faults::tolerated_by(protocol.name()).replicas_may_lie() {
         return Err(format!(
-            "a replica lies in the story, and {protocol} tolerates no lies; its last two steps run all protocols"
+            "a replica lies in the story, and {protocol} tolerates no lies; its last two steps show what a lie does there"
         ));
     }
-    Ok(protocol)
+    Ok(protocol.protocol())
 }
 
 /// Runs the command line of `conclave-demo` and returns the exit code for the process. `tell` gets the arguments and

@@ -336,7 +336,7 @@ mod tests {
             "conclave bench --rate 0",
             "conclave bench --rate -5",
             "conclave bench --compare pbft",
-            "conclave bench --compare pbft,paxos",
+            "conclave bench --compare pbft,epaxos",
             "conclave bench --compare pbft,pbft --faults 0",
             "conclave bench --compare pbft,pbft --rounds 0",
             "conclave bench --compare pbft,pbft --rate 5",

@@ -8,7 +8,7 @@ use crate::files::write_file;
 use crate::genesis::{founders::Founders, text::render};
 use crate::parse::document::shown;
 use crate::parse::name;
-use crate::protocol::Protocol;
+use crate::protocol::{Algorithm, Protocol};
 use conclave_consensus::common::limits;
 use conclave_consensus::common::membership::{Genesis, Limits, Membership};
 use conclave_consensus::common::types::{Epoch, ReplicaId};
@@ -56,6 +56,17 @@ pub fn assemble(options: &AssembleOptions) -> Result<Genesis, ConfigError> {
 /// # Errors
 /// As [`assemble`].
 pub fn found(options: &AssembleOptions) -> Result<Founding, ConfigError> {
+    found_with(options.protocol.into(), options)
+}
+
+/// As [`found`], with this algorithm in place of the options' protocol.
+///
+/// # Errors
+/// As [`assemble`].
+pub fn found_with(
+    algorithm: Algorithm,
+    options: &AssembleOptions,
+) -> Result<Founding, ConfigError> {
     let name = name::checked(&options.name).map_err(|expected| {
         ConfigError::Option(format!("--name is {}; expected {expected}", shown(&options.name)))
     })?;
@@ -65,7 +76,7 @@ pub fn found(options: &AssembleOptions) -> Result<Founding, ConfigError> {
     let mut clients = Vec::from_iter(keys.values().map(FirstKeys::client_entry));
     clients.sort_by_key(|client| client.key);
     let count = members.len();
-    options.protocol.check_replicas(count).map_err(|expected| {
+    algorithm.check_replicas(count).map_err(|expected| {
         ConfigError::Option(format!("the join files name {count} replicas; {expected}"))
     })?;
     limits::check(&options.limits, count).map_err(|(_, message)| ConfigError::Option(message))?;
@@ -76,7 +87,7 @@ pub fn found(options: &AssembleOptions) -> Result<Founding, ConfigError> {
     let organizations: BTreeSet<_> = members.iter().map(|it| it.organization.clone()).collect();
     let genesis = Genesis {
         name,
-        protocol: options.protocol.name().to_owned(),
+        protocol: algorithm.name().to_owned(),
         limits: options.limits.clone(),
         organizations: organizations.into_iter().collect(),
         membership: Membership { epoch: Epoch(0), first: 0, members },

@@ -39,7 +39,7 @@ use crate::error::ConfigError;
 use crate::parse::address::Address;
 use crate::parse::document::{self, Section, Source, shown};
 use crate::parse::nearest::nearest;
-use crate::protocol::Protocol;
+use crate::protocol::Algorithm;
 use conclave_consensus::common::limits::{self, LIMIT_KEYS};
 use conclave_consensus::common::membership::{
     ClientEntry, Genesis, Limits, Member, Membership, Role,
@@ -105,8 +105,8 @@ struct Owners {
     addresses: BTreeMap<Address, String>,
 }
 
-fn protocol(cluster: &Section<'_>) -> Result<Protocol, ConfigError> {
-    let name = cluster.string("protocol", "\"pbft\", \"raft\" or \"tendermint\"")?;
+fn protocol(cluster: &Section<'_>) -> Result<Algorithm, ConfigError> {
+    let name = cluster.string("protocol", Algorithm::NAMES)?;
     name.parse().map_err(|error: ConfigError| cluster.error_at("protocol", error.to_string()))
 }
 
@@ -130,7 +130,7 @@ fn organizations(file: &Section<'_>) -> Result<Vec<String>, ConfigError> {
 
 fn members(
     file: &Section<'_>,
-    protocol: Protocol,
+    protocol: Algorithm,
     organizations: &[String],
     taken: &mut Owners,
 ) -> Result<Vec<Member>, ConfigError> {

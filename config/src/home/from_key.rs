@@ -38,7 +38,7 @@ pub fn restore(
     let member = entry_of(key.public(), &genesis, &members, advice).map_err(|message| {
         ConfigError::Invalid { path: options.key.clone(), line: None, message }
     })?;
-    require_restorable(home, &member, genesis.protocol.parse()?)?;
+    require_restorable(home, &member, Protocol::of(&genesis))?;
     let place = HomePaths {
         genesis: reference(&options.genesis, home)?,
         key: reference(&options.key, home)?,

@@ -43,7 +43,7 @@ use crate::genesis;
 use crate::genesis::assemble::{self, Founding};
 use crate::genesis::join_file;
 use crate::genesis::text::quoted;
-use crate::protocol::Protocol;
+use crate::protocol::Algorithm;
 use client_home::write_client;
 use conclave_consensus::agreement::engine::Record;
 use conclave_consensus::common::join::{Join, Seat};
@@ -354,7 +354,7 @@ pub(crate) fn write_node<E: From<ConfigError>>(
         return Err(ConfigError::Option(message).into());
     }
     let cluster = genesis.cluster();
-    let records = genesis.protocol.parse::<Protocol>()?.initial_records();
+    let records = genesis.protocol.parse::<Algorithm>()?.protocol().initial_records();
     create_directory(home)?;
     // This file is written before the journal, so that a journal without it is never taken for half made.
     write_partial(&file, &node_text(cluster, member, place, http))?;

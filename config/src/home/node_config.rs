@@ -276,7 +276,7 @@ impl NodeHome {
         Ok(Self {
             listen_address: listening(config.listen_address, &member.address)?,
             client_listen_address: listening(config.client_listen_address, &member.client_address)?,
-            protocol: genesis.protocol.parse()?,
+            protocol: Protocol::of(&genesis),
             config,
             genesis,
             cluster,

@@ -1,5 +1,6 @@
 //! The protocols by name, and their requirements on a cluster.
 
+mod algorithm;
 pub(crate) mod evidence_text;
 
 use crate::error::ConfigError;
@@ -25,9 +26,10 @@ use std::fmt;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 
+pub use self::algorithm::Algorithm;
 pub use conclave_consensus::common::limits::REPLICAS_MAX;
 
-/// The protocol by which the replicas of a cluster agree.
+/// The protocol whose journal and proofs a cluster has. [`Algorithm`] also tells Raft's relatives apart.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Protocol {
     /// Practical Byzantine Fault Tolerance (OSDI'99): 3f+1 replicas, f of which may lie.
@@ -46,7 +48,7 @@ impl Protocol {
     /// The protocol of a genesis. One that was read from a file names a known protocol; any other counts as the default.
     #[must_use]
     pub fn of(genesis: &Genesis) -> Self {
-        genesis.protocol.parse().unwrap_or_default()
+        Algorithm::of(genesis).protocol()
     }
 
     /// Its name in files and on command lines.
@@ -77,25 +79,6 @@ impl Protocol {
             // One leader sends everything to all others.
             Self::Raft => 1..=9,
         }
-    }
-
-    /// Refuses a number of replicas that the protocol does not take, and says why.
-    ///
-    /// # Errors
-    /// With the numbers that it takes.
-    pub(crate) fn check_replicas(self, count: usize) -> Result<(), String> {
-        let (min, max) = self.replicas().into_inner();
-        if (min..=max).contains(&count) {
-            return Ok(());
-        }
-        Err(match self {
-            Self::Pbft | Self::Tendermint => {
-                format!("expected {min} to {max}: {self} with at least {min} tolerates one liar")
-            }
-            Self::Raft => {
-                format!("expected {min} to {max}: {self} with three tolerates one that is down")
-            }
-        })
     }
 
     /// Whether a replica that lost its journal can return, by a Rejoin that the others order.

@@ -18,6 +18,7 @@ use crate::home::consent_file::ConsentFile;
 use crate::home::from_key::source::{GENESIS, KEY, OWNER};
 use crate::home::owner_file::OwnerFile;
 use crate::home::{self, NewReplica};
+use crate::protocol::Algorithm;
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::version::{ClusterVersion, LeftBehind};
 use conclave_crypto::SecretKey;
@@ -41,9 +42,22 @@ pub enum Founded {
 pub fn found<E: From<ConfigError>>(
     options: &TestnetOptions,
     version: ClusterVersion,
+    prepare: impl FnMut(&NewReplica<'_>) -> Result<(), E>,
+) -> Result<Founded, E> {
+    found_with(options.protocol.into(), options, version, prepare)
+}
+
+/// As [`found`], with this algorithm in place of the options' protocol.
+///
+/// # Errors
+/// As [`found`].
+pub fn found_with<E: From<ConfigError>>(
+    algorithm: Algorithm,
+    options: &TestnetOptions,
+    version: ClusterVersion,
     mut prepare: impl FnMut(&NewReplica<'_>) -> Result<(), E>,
 ) -> Result<Founded, E> {
-    let (out, organizations) = (&options.out, check(options)?);
+    let (out, organizations) = (&options.out, check(algorithm, options)?);
     let each = |name| (0..options.replicas).map(move |id| out.join(format!("{name}{id}")));
     let with_genesis: Vec<PathBuf> = each("source").chain([out.join(CLIENTS)]).collect();
     if let Some(genesis) = common_genesis(&with_genesis)? {
@@ -62,7 +76,7 @@ pub fn found<E: From<ConfigError>>(
     }
     let keys = |count| (0..count).map(|_| SecretKey::generate()).collect::<Vec<_>>();
     let (replica_keys, client_keys) = (keys(options.replicas), keys(options.clients));
-    let genesis = new_genesis(options, &organizations, &replica_keys, &client_keys)?;
+    let genesis = new_genesis(algorithm, options, &organizations, &replica_keys, &client_keys)?;
     write_replicas(out, &genesis, version, &replica_keys, &mut prepare)
         .and_then(|()| Ok(write_clients(&out.join(CLIENTS), &genesis, &client_keys)?))
         .inspect_err(|_| volumes.iter().for_each(|volume| remove(volume, true)))?;

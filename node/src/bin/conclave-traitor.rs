@@ -4,8 +4,8 @@
 //! `--stop-on-eof` as well. `conclave-node` itself contains no attack.
 
 use clap::{Parser, Subcommand};
-use conclave_config::Protocol;
 use conclave_config::home::node_config::NodeHome;
+use conclave_config::{Algorithm, Protocol};
 use conclave_consensus::agreement::engine::Engine;
 use conclave_consensus::agreement::pbft::Pbft;
 use conclave_consensus::agreement::tendermint::Tendermint;
@@ -99,6 +99,9 @@ fn start(directory: &Path, until_eof: bool, treason: Treason) -> Result<(), Stri
         Protocol::Pbft => run(directory, home, until_eof, start_around::<Pbft>(treason)),
         Protocol::Tendermint => {
             run(directory, home, until_eof, start_around::<Tendermint>(treason))
+        }
+        Protocol::Raft if Algorithm::of(&home.genesis) != Algorithm::Raft => {
+            Err(format!("there is no liar for {}; use a cluster of raft", home.genesis.protocol))
         }
         Protocol::Raft => run(directory, home, until_eof, lone_leader::start()),
     }

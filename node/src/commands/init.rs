@@ -6,7 +6,7 @@ use conclave_config::genesis::assemble::{self, AssembleOptions, Founding, finger
 use conclave_config::genesis::{join_file, settings};
 use conclave_config::home::{self, from_key, owner_file, replica_keys};
 use conclave_config::home::{GovernanceOptions, InitOptions, JoinOptions, Owner, init_with, join};
-use conclave_config::{ExitCode, Protocol, genesis, shell_word};
+use conclave_config::{Algorithm, ExitCode, genesis, shell_word};
 use conclave_consensus::common::join::Join;
 use conclave_consensus::common::membership::{Genesis, Member};
 use conclave_consensus::common::version::ClusterVersion;
@@ -80,7 +80,7 @@ struct FoundingArgs {
     name: Option<String>,
     /// With --founders: how the replicas agree.
     #[arg(long, default_value_t, value_name = "NAME", requires = "founders")]
-    protocol: Protocol,
+    protocol: Algorithm,
     /// With --founders: set a limit; repeat it for several.
     #[arg(long, value_name = "NAME=VALUE", requires = "founders")]
     limit: Vec<String>,
@@ -92,15 +92,16 @@ impl FoundingArgs {
             return Ok(None);
         };
         let limits = settings::limits(&limit, files.len())?;
-        Ok(Some(assemble::found(&AssembleOptions { name, protocol, limits, files })?))
+        let options = AssembleOptions { name, protocol: protocol.protocol(), limits, files };
+        Ok(Some(assemble::found_with(protocol, &options)?))
     }
 }
 
 /// Refuses a new journal, which has no votes, to a replica that may have voted before, if its protocol does not let it
 /// rejoin: nobody could tell it what it voted for.
 fn refuse_to_return(options: &InitOptions, genesis: &Genesis) -> Result<(), CommandError> {
-    let protocol: Protocol = genesis.protocol.parse()?;
-    if protocol.rejoins() {
+    let protocol = Algorithm::of(genesis);
+    if protocol.protocol().rejoins() {
         return Ok(());
     }
     let key = SecretKey::read_pem(&options.key)?.public();

@@ -2,8 +2,8 @@
 
 use super::{CommandError, cluster_version, create_journal, warn_of};
 use conclave_config::testnet::volumes::{self, Founded};
-use conclave_config::testnet::{TestnetOptions, testnet_at};
-use conclave_config::{Address, AddressError, Protocol, shell_word};
+use conclave_config::testnet::{TestnetOptions, testnet_with};
+use conclave_config::{Address, AddressError, Algorithm, shell_word};
 use conclave_consensus::common::membership::Limits;
 use conclave_consensus::common::version::ClusterVersion;
 use std::io::Write as _;
@@ -21,9 +21,9 @@ pub struct TestnetArgs {
     /// Organizations, to which replicas and clients are assigned in turn [default: one per replica].
     #[arg(long, value_delimiter = ',', value_name = "NAME,…")]
     organizations: Vec<String>,
-    /// How the replicas agree: pbft, tendermint or raft.
+    /// How the replicas agree: pbft, tendermint, raft, paxos, vsr or zab.
     #[arg(long, default_value_t, value_name = "NAME")]
-    protocol: Protocol,
+    protocol: Algorithm,
     /// Port of replica 0; replica i has this + 10·i, clients the next one, HTTP the one after.
     #[arg(long, default_value_t = 27100, value_name = "PORT")]
     base_port: u16,
@@ -68,7 +68,6 @@ pub fn run(args: TestnetArgs) -> Result<(), CommandError> {
     options.replicas = args.replicas;
     options.clients = args.clients;
     options.organizations = args.organizations;
-    options.protocol = args.protocol;
     options.base_port = args.base_port;
     options.host_names = args.hosts;
     options.limits = Limits::for_replicas(args.replicas);
@@ -80,9 +79,9 @@ pub fn run(args: TestnetArgs) -> Result<(), CommandError> {
     limits.rejoin_interval_ms = args.rejoin_interval_ms.unwrap_or(limits.rejoin_interval_ms);
 
     if args.volumes {
-        return found_on_volumes(&options, args.cluster_version);
+        return found_on_volumes(args.protocol, &options, args.cluster_version);
     }
-    let net = testnet_at(&options, args.cluster_version, create_journal)?;
+    let net = testnet_with(args.protocol, &options, args.cluster_version, create_journal)?;
     warn_of(&net.genesis);
     let mut out = std::io::stdout().lock();
     writeln!(out, "cluster {} in {}", net.cluster, options.out.display())?;
@@ -101,8 +100,12 @@ pub fn run(args: TestnetArgs) -> Result<(), CommandError> {
     Ok(())
 }
 
-fn found_on_volumes(options: &TestnetOptions, version: ClusterVersion) -> Result<(), CommandError> {
-    let (genesis, state) = match volumes::found(options, version, create_journal)? {
+fn found_on_volumes(
+    algorithm: Algorithm,
+    options: &TestnetOptions,
+    version: ClusterVersion,
+) -> Result<(), CommandError> {
+    let (genesis, state) = match volumes::found_with(algorithm, options, version, create_journal)? {
         Founded::Now(genesis) => (genesis, "is founded"),
         Founded::Before(genesis) => (genesis, "exists already, and stays as it is"),
     };

@@ -74,7 +74,7 @@ impl Story {
         let organizations = &ORGANIZATIONS[..replicas];
         let shape = Shape {
             name: "comparison",
-            protocol,
+            protocol: protocol.into(),
             replicas,
             clients: 2,
             organizations,

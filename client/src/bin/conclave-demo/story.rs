@@ -65,7 +65,7 @@ impl Story {
     pub(super) fn make(&self, rejoin_interval_ms: Option<u64>) -> Result<Cluster, Failure> {
         let shape = Shape {
             name: "trade-ledger",
-            protocol: self.protocol,
+            protocol: self.protocol.into(),
             replicas: ORGANIZATIONS.len(),
             clients: ORGANIZATIONS.len(),
             organizations: &ORGANIZATIONS,

@@ -9,7 +9,7 @@ pub mod proxy;
 
 use conclave_client_lib::client::Client;
 use conclave_config::home::client_config::ClientHome;
-use conclave_config::{ExitCode, Protocol};
+use conclave_config::{Algorithm, ExitCode};
 use conclave_consensus::clients::frames::client_wire::NodeStatus;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -41,7 +41,7 @@ pub struct Shape<'a> {
     /// The cluster's name.
     pub name: &'a str,
     /// The protocol by which the replicas agree.
-    pub protocol: Protocol,
+    pub protocol: Algorithm,
     /// The number of replicas.
     pub replicas: usize,
     /// The first is an admin, the others are writers.

@@ -3,7 +3,7 @@
 use clap::Args;
 use conclave_client_lib::client::DetailedStatus;
 use conclave_client_lib::text::shown;
-use conclave_config::{ExitCode, Protocol};
+use conclave_config::{Algorithm, ExitCode};
 use conclave_consensus::clients::frames::client_wire::{LastSuspicion, NodeStatus};
 use conclave_consensus::common::quorum::Quorums;
 use serde_json::{Value, json};
@@ -35,8 +35,7 @@ impl Status {
         let (rows, sizes) = (&survey.rows, survey.sizes);
         match common.format(Format::Table) {
             Format::Simple | Format::Table => {
-                let protocol: Protocol = client.genesis().protocol.parse()?;
-                table(rows, sizes, protocol.view_or_term()).print()?;
+                table(rows, sizes, Algorithm::of(client.genesis()).view_or_term()).print()?;
                 print(survey.text().as_bytes())?;
                 tell_reasons(rows);
                 tell_reasons(&survey.learners);

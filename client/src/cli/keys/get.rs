@@ -119,7 +119,7 @@ pub(crate) enum Level {
     #[value(alias = "s", alias = "serializable")]
     Stale,
     /// As linearizable, without asking the other replicas, as long as clocks are accurate: a leader whose virtual machine was paused
-    /// may miss the newest writes. Raft only
+    /// may miss the newest writes. Only where no replica may lie
     Lease,
 }
 

@@ -6,7 +6,7 @@ use conclave_config::genesis::settings::limits;
 use conclave_config::genesis::warnings::warnings;
 use conclave_config::home::first_homes;
 use conclave_config::home::members_file::MembersFile;
-use conclave_config::{ExitCode, Protocol};
+use conclave_config::{Algorithm, ExitCode};
 use serde_json::json;
 use std::path::PathBuf;
 
@@ -36,9 +36,9 @@ struct Assemble {
     /// The cluster's name
     #[arg(long, value_name = "NAME")]
     name: String,
-    /// How the replicas agree
+    /// How the replicas agree: pbft, tendermint, raft, paxos, vsr or zab
     #[arg(long, default_value_t, value_name = "NAME")]
-    protocol: Protocol,
+    protocol: Algorithm,
     /// Sets a limit; repeat it for several
     #[arg(long, value_name = "NAME=VALUE")]
     limit: Vec<String>,
@@ -53,9 +53,13 @@ struct Assemble {
 impl GenesisCommand {
     pub(crate) fn run(self, common: &Common) -> Result<ExitCode, Failure> {
         let Action::Assemble(Assemble { files, name, protocol, limit, out, homes }) = self.action;
-        let options =
-            AssembleOptions { name, protocol, limits: limits(&limit, files.len())?, files };
-        let founding = assemble::found(&options)?;
+        let options = AssembleOptions {
+            name,
+            protocol: protocol.protocol(),
+            limits: limits(&limit, files.len())?,
+            files,
+        };
+        let founding = assemble::found_with(protocol, &options)?;
         let (genesis, keys) = (&founding.genesis, founding.keys.values());
         homes.iter().try_for_each(|home| first_homes::require_founder(home, &founding))?;
         assemble::save(&out, genesis)?;

@@ -54,7 +54,7 @@ pub(super) fn picture(
         "name": name,
         "protocol": cluster.protocol.name(),
         "proves": faults.replicas_may_lie(),
-        "rotates": cluster.protocol.rotates(),
+        "rotates": cluster.rotates(),
         "quorum": cluster.sizes.quorum(),
         "enough": cluster.sizes.f_plus_one(),
         "voting": connected.unwrap_or(voting.min(cluster.sizes.quorum() - 1)),
@@ -80,7 +80,7 @@ pub(super) fn leading(cluster: &Cluster<'_>) -> Option<(ReplicaId, u64)> {
         }
     }
     let ((view, primary), count) = named.into_iter().max_by_key(|(_, count)| *count)?;
-    (count >= cluster.sizes.f_plus_one() || cluster.protocol.rotates()).then_some((primary, view))
+    (count >= cluster.sizes.f_plus_one() || cluster.rotates()).then_some((primary, view))
 }
 
 /// The middle one of these numbers.
@@ -171,10 +171,10 @@ mod tests {
     use super::*;
     use crate::cli::health::findings::tests::{details, healthy};
     use crate::cli::health::status::tests::row;
-    use conclave_config::Protocol;
+    use conclave_config::Algorithm;
 
     fn of(rows: &[DetailedStatus]) -> Value {
-        let (sizes, protocol) = (Faults::Byzantine.of(4), Protocol::Pbft);
+        let (sizes, protocol) = (Faults::Byzantine.of(4), Algorithm::Pbft);
         picture(
             "test",
             &Cluster { rows, sizes, protocol, window: None, now_ms: 0 },

@@ -122,7 +122,7 @@ fn lane<'a>(
 /// The replica whose proposal for a block is shown: today's primary or, where replicas take turns, the proposer that
 /// most of them report.
 fn proposer(cluster: &Cluster<'_>, height: u64) -> Option<u16> {
-    if !cluster.protocol.rotates() {
+    if !cluster.rotates() {
         return Some(leading(cluster)?.0.0);
     }
     let mut named: BTreeMap<u16, usize> = BTreeMap::new();
@@ -155,7 +155,7 @@ fn block(cluster: &Cluster<'_>, height: u64, write: Option<&Write>) -> Option<Va
     let proposals = arrows.iter().filter(|arrow| arrow.message == "proposed");
     let flight_us = proposals.map(|arrow| arrow.arrived_us - arrow.sent_us).max()?;
     if let Some(write) = write {
-        let to_all = cluster.protocol.rotates() && cluster.rows.len() <= ALL_ARROWS_MAX;
+        let to_all = cluster.rotates() && cluster.rows.len() <= ALL_ARROWS_MAX;
         let receivers =
             if to_all { reports.iter().map(|(id, ..)| *id).collect() } else { vec![primary] };
         arrows.extend(client_arrows(write, (primary, &receivers), &executed, flight_us));

@@ -79,7 +79,7 @@ impl Source {
             home: home.to_path_buf(),
             http_address: None,
         };
-        if !self.genesis.protocol.parse::<Protocol>()?.rejoins() {
+        if !Protocol::of(&self.genesis).rejoins() {
             let message = format!(
                 "the volume is empty, and replica {id} cannot return without its journal; replace it with `conclave propose \
                  add-replica --replaces {id}`, or only if it has never run, type `conclave-node prepare --first-start`"

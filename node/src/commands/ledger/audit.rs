@@ -49,7 +49,7 @@ pub(super) fn run(
     let genesis = genesis::load(genesis)?;
     let file = open_input(export).map_err(|error| unreadable(export, &error))?;
     let mut lines = BufReader::new(file);
-    let protocol: Protocol = genesis.protocol.parse()?;
+    let protocol = Protocol::of(&genesis);
     let cluster = genesis.cluster();
     let commits =
         |members: &_, committed: &_| protocol.verify_certificate(&cluster, members, committed);

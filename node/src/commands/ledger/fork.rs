@@ -57,7 +57,7 @@ pub(super) fn write_evidence(
             "nobody, because the votes for block {height} do not verify; run `ledger verify` on both ledgers"
         )
     } else {
-        let view = home.protocol.view_or_term();
+        let view = conclave_config::Algorithm::of(&home.genesis).view_or_term();
         format!(
             "nobody, because block {height} was decided in two {view}s, and a correct replica may vote in each"
         )

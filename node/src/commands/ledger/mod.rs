@@ -221,7 +221,7 @@ impl Home {
             is_running: holder(&Kind::Ledger.directory(&config.data)).is_some(),
             http_address: config.http_address,
             data: config.data,
-            protocol: genesis.protocol.parse()?,
+            protocol: Protocol::of(&genesis),
             resources: SharedResources::new(config.block_cache_mb, config.write_buffer_mb),
             genesis,
         })

@@ -1,4 +1,4 @@
-//! `bench --compare`: measures two or three protocols under the same load on this machine, with the [`Runner`].
+//! `bench --compare`: measures two to six protocols under the same load on this machine, with the [`Runner`].
 //!
 //! [`turn`] measures a cluster under load and [`decision`] the cost of a single write. [`result`] holds the raw
 //! figures, [`summary`] puts the sides next to each other, and [`page`] draws them.
@@ -12,7 +12,7 @@ mod result;
 mod summary;
 mod turn;
 
-use conclave_config::{ExitCode, Protocol, shell_word};
+use conclave_config::{Algorithm, ExitCode, shell_word};
 use conclave_consensus::common::quorum::Faults;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::json;
@@ -83,7 +83,7 @@ pub(super) async fn run(
 /// Measures each side with each number of clients. The cluster that had `--clients` then loses its leader.
 async fn turns(
     bench: &Bench,
-    protocols: &[Protocol],
+    protocols: &[Algorithm],
     binary: &Path,
     runner: &Runner,
 ) -> Result<Vec<Turn>, Failure> {
@@ -118,7 +118,7 @@ async fn turns(
 
 /// Measures a decision of each side at each size. Once is enough, since the counts do not depend on the machine's speed.
 async fn decisions(
-    protocols: &[Protocol],
+    protocols: &[Algorithm],
     binary: &Path,
     runner: &Runner,
 ) -> Result<Vec<Decision>, Failure> {
@@ -153,8 +153,8 @@ fn progress(runs: u64) -> ProgressBar {
     progress
 }
 
-fn sides(protocols: &[Protocol], faults: usize) -> Vec<Side> {
-    let side = |(protocol, which): (&Protocol, &str)| {
+fn sides(protocols: &[Algorithm], faults: usize) -> Vec<Side> {
+    let side = |(protocol, which): (&Algorithm, &str)| {
         let is_alone = protocols.iter().filter(|other| *other == protocol).count() == 1;
         Side {
             label: if is_alone { protocol.to_string() } else { format!("{protocol}, {which}") },
@@ -163,11 +163,15 @@ fn sides(protocols: &[Protocol], faults: usize) -> Vec<Side> {
             tolerates_lies: Faults::tolerated_by(protocol.name()) == Faults::Byzantine,
         }
     };
-    protocols.iter().zip(["first", "second", "third"]).map(side).collect()
+    protocols
+        .iter()
+        .zip(["first", "second", "third", "fourth", "fifth", "sixth"])
+        .map(side)
+        .collect()
 }
 
 /// The command that repeats this comparison, with every option that affects it.
-fn command(bench: &Bench, protocols: &[Protocol]) -> String {
+fn command(bench: &Bench, protocols: &[Algorithm]) -> String {
     let names = protocols.iter().map(|it| it.name()).collect::<Vec<_>>().join(",");
     let out =
         bench.out.as_ref().map_or_else(String::new, |out| format!(" --out {}", shell_word(out)));
@@ -206,15 +210,15 @@ mod tests {
 
     #[test]
     fn two_clusters_of_one_protocol_are_told_apart() {
-        let labels = |protocols: [Protocol; 2]| {
+        let labels = |protocols: [Algorithm; 2]| {
             sides(&protocols, 2).into_iter().map(|it| (it.label, it.replicas)).collect::<Vec<_>>()
         };
         assert_eq!(
-            labels([Protocol::Pbft, Protocol::Raft]),
+            labels([Algorithm::Pbft, Algorithm::Raft]),
             [("pbft".to_owned(), 7), ("raft".to_owned(), 5)]
         );
         assert_eq!(
-            labels([Protocol::Pbft; 2]),
+            labels([Algorithm::Pbft; 2]),
             [("pbft, first".to_owned(), 7), ("pbft, second".to_owned(), 7)]
         );
     }

@@ -1,6 +1,6 @@
 //! The plan of a comparison: the protocols, the size of their clusters, and the numbers of clients.
 
-use conclave_config::Protocol;
+use conclave_config::Algorithm;
 use conclave_consensus::common::quorum::Faults;
 use std::str::FromStr;
 
@@ -12,22 +12,22 @@ const FAULTS_MAX: usize = 4;
 /// The numbers of replicas at which a decision is measured.
 pub(super) const SIZES: [usize; 3] = [4, 7, 16];
 
-/// Two or three protocols, as `pbft,raft` names them. One may come twice, which shows the noise of a comparison.
+/// Two to six protocols, as `pbft,raft` names them. One may come twice, which shows the noise of a comparison.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::cli::bench) struct Protocols(pub(super) Vec<Protocol>);
+pub(in crate::cli::bench) struct Protocols(pub(super) Vec<Algorithm>);
 
 impl FromStr for Protocols {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
         let names: Vec<&str> = text.split(',').map(str::trim).collect();
-        if !(2..=Protocol::ALL.len()).contains(&names.len()) {
-            let example = Protocol::ALL.map(Protocol::name).join(",");
+        if !(2..=Algorithm::ALL.len()).contains(&names.len()) {
+            let example = Vec::from_iter(Algorithm::ALL.iter().map(|it| it.name())).join(",");
             return Err(format!(
-                "expected two or three protocols with commas between them, as in {example}"
+                "expected two to six protocols with commas between them, as in {example}"
             ));
         }
-        let protocol = |name: &str| name.parse::<Protocol>().map_err(|error| error.to_string());
+        let protocol = |name: &str| name.parse::<Algorithm>().map_err(|error| error.to_string());
         names.into_iter().map(protocol).collect::<Result<_, _>>().map(Self)
     }
 }
@@ -40,15 +40,15 @@ pub(in crate::cli::bench) fn parse_faults(text: &str) -> Result<usize, String> {
 }
 
 /// The fewest replicas with which a protocol tolerates this number of faults.
-pub(super) fn replicas(protocol: Protocol, faults: usize) -> usize {
+pub(super) fn replicas(protocol: Algorithm, faults: usize) -> usize {
     let kind = Faults::tolerated_by(protocol.name());
     (1..).find(|replicas| kind.of(*replicas).f() >= faults).expect("more replicas tolerate more")
 }
 
 /// The clusters in which a decision is measured, each as its side and size. A size that a protocol does not allow is left out.
-pub(super) fn sizes(protocols: &[Protocol]) -> Vec<(usize, usize)> {
+pub(super) fn sizes(protocols: &[Algorithm]) -> Vec<(usize, usize)> {
     let all = SIZES.into_iter().flat_map(|size| (0..protocols.len()).map(move |side| (side, size)));
-    all.filter(|(side, size)| protocols[*side].replicas().contains(size)).collect()
+    all.filter(|(side, size)| protocols[*side].protocol().replicas().contains(size)).collect()
 }
 
 /// The numbers of clients that are measured one after the other: always 1 and `clients`, and for a page with plots also
@@ -66,15 +66,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn two_or_three_protocols_are_taken_and_anything_else_is_refused_in_one_sentence() {
-        assert_eq!("pbft,tendermint,raft".parse(), Ok(Protocols(Protocol::ALL.to_vec())));
-        assert_eq!("pbft, pbft".parse(), Ok(Protocols(vec![Protocol::Pbft; 2])));
+    fn two_to_six_protocols_are_taken_and_anything_else_is_refused_in_one_sentence() {
+        assert_eq!(
+            "pbft,tendermint,raft,paxos,vsr,zab".parse(),
+            Ok(Protocols(Algorithm::ALL.to_vec()))
+        );
+        assert_eq!("pbft, pbft".parse(), Ok(Protocols(vec![Algorithm::Pbft; 2])));
         for (text, expected) in [
-            ("pbft", "expected two or three protocols"),
-            ("", "expected two or three protocols"),
-            ("pbft,raft,pbft,raft", "expected two or three protocols"),
+            ("pbft", "expected two to six protocols"),
+            ("", "expected two to six protocols"),
+            ("pbft,raft,pbft,raft,pbft,raft,zab", "expected two to six protocols"),
             ("pbft,", "unknown protocol"),
-            ("pbft,paxos", "unknown protocol \"paxos\""),
+            ("pbft,epaxos", "unknown protocol \"epaxos\""),
         ] {
             let error = text.parse::<Protocols>().unwrap_err();
             assert!(error.contains(expected) && !error.contains('\n'), "{text}: {error}");
@@ -83,8 +86,8 @@ mod tests {
 
     #[test]
     fn clusters_are_as_large_as_their_faults_ask_for() {
-        let sizes = |faults| Protocol::ALL.map(|protocol| replicas(protocol, faults));
-        assert_eq!((sizes(1), sizes(2)), ([4, 4, 3], [7, 7, 5]));
+        let sizes = |faults| Vec::from_iter(Algorithm::ALL.iter().map(|it| replicas(*it, faults)));
+        assert_eq!((sizes(1), sizes(2)), (vec![4, 4, 3, 3, 3, 3], vec![7, 7, 5, 5, 5, 5]));
         for text in ["0", "5", "-1", "one", ""] {
             assert!(parse_faults(text).is_err(), "{text}");
         }
@@ -93,7 +96,7 @@ mod tests {
 
     #[test]
     fn a_decision_is_measured_only_at_sizes_that_its_protocol_allows() {
-        let measured = sizes(&[Protocol::Pbft, Protocol::Raft]);
+        let measured = sizes(&[Algorithm::Pbft, Algorithm::Raft]);
         assert_eq!(measured, [(0, 4), (1, 4), (0, 7), (1, 7), (0, 16)]);
     }
 

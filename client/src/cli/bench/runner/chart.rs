@@ -244,7 +244,7 @@ pub(in crate::cli::bench) fn bars(about: &str, groups: &[(String, Vec<f64>)]) ->
 }
 
 /// The CSS classes of the sides.
-pub const SIDES: [&str; 3] = ["a", "b", "c"];
+pub const SIDES: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 
 fn svg(height: f64, about: &str, content: &str) -> String {
     let about = escape(about);

@@ -4,7 +4,7 @@ use conclave_client_lib::client::Client;
 use conclave_config::home::client_config::ClientHome;
 use conclave_config::home::consent_file::ConsentFile;
 use conclave_config::home::node_config::NodeConfig;
-use conclave_config::{ExitCode, Protocol};
+use conclave_config::{Algorithm, ExitCode};
 use conclave_consensus::common::version::ClusterVersion;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -52,7 +52,7 @@ impl Testnet {
     pub async fn start(
         node: &Path,
         directory: TempDir,
-        protocol: Protocol,
+        protocol: Algorithm,
         replicas: usize,
     ) -> Result<Self, Failure> {
         let mut testnet = Self::make(node, directory, protocol, replicas)?;
@@ -64,7 +64,7 @@ impl Testnet {
     pub(in crate::cli::bench) fn make(
         node: &Path,
         directory: TempDir,
-        protocol: Protocol,
+        protocol: Algorithm,
         replicas: usize,
     ) -> Result<Self, Failure> {
         let shape =

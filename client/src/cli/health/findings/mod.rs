@@ -11,7 +11,7 @@ mod unfinished;
 mod writes;
 
 use conclave_client_lib::client::DetailedStatus;
-use conclave_config::Protocol;
+use conclave_config::Algorithm;
 use conclave_consensus::clients::frames::client_wire::{NodeStatus, StatusDetails};
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::quorum::{Faults, Quorums};
@@ -43,7 +43,7 @@ pub(crate) struct Cluster<'a> {
     /// The number of replicas and the quorums that follow from it.
     pub sizes: Quorums,
     /// The protocol of agreement.
-    pub protocol: Protocol,
+    pub protocol: Algorithm,
     /// Blocks that may follow a certified checkpoint before the next one has its certificate; `None` if the replicas do
     /// not sign checkpoints.
     pub window: Option<u64>,
@@ -179,7 +179,7 @@ impl<'a> Cluster<'a> {
         Self {
             rows,
             sizes: genesis.faults().of(rows.len()),
-            protocol: Protocol::of(genesis),
+            protocol: Algorithm::of(genesis),
             window: genesis.faults().replicas_may_lie().then_some(genesis.limits.window),
             now_ms: u64::try_from(now.as_millis()).unwrap_or(u64::MAX),
         }
@@ -221,6 +221,11 @@ impl<'a> Cluster<'a> {
 
     fn faults(&self) -> Faults {
         Faults::tolerated_by(self.protocol.name())
+    }
+
+    /// Whether the replicas propose in turn.
+    pub(crate) fn rotates(&self) -> bool {
+        self.protocol.protocol().rotates()
     }
 
     fn connectivity(&self) -> Connectivity<'a> {
@@ -456,7 +461,7 @@ fn unsettled(cluster: &Cluster<'_>) -> Option<Finding> {
     let wishes: Vec<_> = cluster.answers().filter_map(wish).collect();
     // Up to f replicas may be faulty; one of f+1 is correct.
     let (_, last) = wishes.first().filter(|_| wishes.len() >= cluster.sizes.f_plus_one())?;
-    let (did, cause) = if cluster.protocol.rotates() {
+    let (did, cause) = if cluster.rotates() {
         let cause = "a proposer, or the network to it, is too slow. Its \
                       conclave_blocks_proposed_total then grows more slowly than that of the others.";
         ("gave up a round".to_owned(), cause)
@@ -552,7 +557,7 @@ pub(crate) mod tests {
     /// The conditions found, the worst first, and the text of all findings.
     pub(crate) fn found(rows: &[DetailedStatus]) -> (Vec<&'static str>, String) {
         let sizes = Faults::Byzantine.of(rows.len());
-        let protocol = Protocol::Pbft;
+        let protocol = Algorithm::Pbft;
         let cluster = Cluster { rows, sizes, protocol, window: Some(256), now_ms: 100_000 };
         let findings = examine(&cluster).findings;
         let text = findings.iter().map(|it| format!("{} {}\n", it.problem, it.advice)).collect();

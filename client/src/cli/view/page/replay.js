@@ -180,7 +180,7 @@ function tally({ kind, arrows, voted_us, primary, scale, signers }, { replicas, 
   const isPast = us => us !== undefined && (now >= 1 || scale.placeOf(us) < now);
   const sent = (id, ...messages) => arrows.some(it => it.from === id && messages.includes(it.message) && isPast(it.sent_us));
   return replicas.map(({ id }) => {
-    if (kind === "change") return { id, voted: sent(id, "view-change", "voted") || (id === primary && sent(id, "request-vote", "new-view")) };
+    if (kind === "change") return { id, voted: sent(id, "view-change", "voted", "promise", "do-view-change", "ack-epoch") || (id === primary && sent(id, "request-vote", "new-view", "prepare", "new-epoch", "append")) };
     if (signers) {
       const signature = signers.find(signer => signer.id === id)?.signature;
       return { id, signature, voted: Boolean(signature) && (now >= 1 || isPast(voted_us[id])) };
