@@ -4,12 +4,13 @@ use super::VICTIM;
 use super::client::{self, Client, Trust};
 use super::guarantee::Guarantee;
 use crate::check::{Checks, Roles};
-use crate::engine::Simulated;
+use crate::engine::{Simulated, translation};
 use crate::fabric::{Event, Fabric};
 use crate::keys;
 use crate::node::{Ended, Fate, Node, Speed};
 use crate::random::Random;
 use crate::world::Outcome;
+use conclave_consensus::agreement::pbft::message::Message;
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::types::{ReplicaId, Timestamp};
 use conclave_consensus::common::version::{ClusterVersion, Consent, LeftBehind};
@@ -47,6 +48,8 @@ pub(super) struct Network<E: Simulated> {
     processes: Vec<Process<E>>,
     /// Each client, with the process at which it reaches each replica.
     clients: Vec<(Client, [usize; 4])>,
+    /// The correct replicas whose votes and certificates the colluders ignore.
+    ignored: Vec<u16>,
     guarantee: Guarantee,
     random: Random,
     now: u64,
@@ -66,8 +69,17 @@ impl<E: Simulated> Network<E> {
         let (clients, guarantee) =
             (clients.collect(), Guarantee::new(Arc::clone(&genesis), colluders));
         let processes = Vec::new();
-        let mut network =
-            Self { genesis, colluders, processes, clients, guarantee, random, now: 0, trace };
+        let mut network = Self {
+            genesis,
+            colluders,
+            processes,
+            clients,
+            ignored: Vec::new(),
+            guarantee,
+            random,
+            now: 0,
+            trace,
+        };
         (0..4).for_each(|id| network.add_process(id, Branch::First));
         network.processes[usize::from(VICTIM)].node.home.is_independent = true;
         network
@@ -134,6 +146,11 @@ impl<E: Simulated> Network<E> {
     pub(super) fn reunite(&mut self, loser: Branch) {
         self.note_ledgers();
         self.end_branch(loser);
+        // Colluders that see their own votes of the other branch take their disks for old copies, and stop.
+        if self.random.chance(700) {
+            let has_lost = |id: &u16| self.processes[usize::from(*id)].branch == loser;
+            self.ignored = (self.colluders..4).filter(has_lost).collect();
+        }
         let winner = if loser == Branch::First { Branch::Second } else { Branch::First };
         for at in usize::from(self.colluders)..4 {
             self.processes[at].branch = winner;
@@ -272,10 +289,19 @@ impl<E: Simulated> Network<E> {
         self.act(peer, |node, fabric| node.connected(fabric, own));
     }
 
+    /// Whether a colluder ignores this frame. It still serves its blocks.
+    fn is_ignored(&self, from: u16, to: u16, frame: &[u8]) -> bool {
+        let asks = |it| matches!(it, Message::FetchDecided { .. } | Message::Status(_));
+        to < self.colluders
+            && self.ignored.contains(&from)
+            && !translation::decode(E::PROTOCOL, frame).is_some_and(asks)
+    }
+
     fn dispatch(&mut self, at: usize, event: Event) {
         let Node { id, boot: running, .. } = self.processes[at].node;
         let reaches = |client: u16| self.clients[usize::from(client)].1[usize::from(id)] == at;
         match event {
+            Event::Peer { to, bulk: false, bytes, .. } if self.is_ignored(id, to, &bytes) => {}
             Event::Peer { to, bulk, bytes, .. } => match self.peer(at, to) {
                 Some(peer) if bulk => {
                     self.act(peer, |node, fabric| node.transfer_frame(fabric, id, &bytes))
