@@ -6,7 +6,7 @@ use super::plan::{Options, Plan};
 use super::world::{Outcome, World, collusion};
 use conclave_config::Protocol;
 use conclave_consensus::agreement::pbft::Pbft;
-use conclave_consensus::agreement::raft::Raft;
+use conclave_consensus::agreement::raft::family::Family;
 use conclave_consensus::agreement::tendermint::Tendermint;
 use conclave_crypto::simulation;
 use std::cell::RefCell;
@@ -71,7 +71,7 @@ pub fn planned(
     simulated(plan.keyed, mistake, || match plan.protocol {
         Protocol::Pbft => play::<Pbft>(plan, trace),
         Protocol::Tendermint => play::<Tendermint>(plan, trace),
-        Protocol::Raft => play::<Raft>(plan, trace),
+        Protocol::Raft => play::<Family>(plan, trace),
     })
 }
 

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test stops at surprises")]
 
 use conclave_config::Protocol::{self, Pbft, Raft, Tendermint};
+use conclave_consensus::agreement::raft::family::Relative;
 use conclave_sim::hunt::crash_points::CrashScene::{
     self, CatchUp, Checkpoint, Normal, Rejoin, StateTransfer, ViewChange,
 };
@@ -9,7 +10,7 @@ use conclave_sim::hunt::crash_points::{CrashPoints, Victim};
 
 /// Lets the power fail at every `one`-th boundary of each replica, and at every `all`-th boundary for all of them.
 fn survives(protocol: Protocol, replicas: u16, scene: CrashScene, (one, all): (u64, u64)) {
-    let points = CrashPoints { protocol, replicas, scene, mistake: None };
+    let points = CrashPoints { relative: None, protocol, replicas, scene, mistake: None };
     (0..replicas).for_each(|place| survives_for(points, Victim::One(place), one));
     survives_for(points, Victim::All, all);
 }
@@ -32,6 +33,12 @@ fn a_change_of_the_leader_survives_power_failures() {
     survives(Tendermint, 4, ViewChange, (2, 2));
     survives(Raft, 3, ViewChange, (2, 2));
     survives(Raft, 4, ViewChange, (2, 2));
+    for relative in Relative::ALL.iter().copied().map(Some) {
+        let points =
+            CrashPoints { protocol: Raft, relative, replicas: 3, scene: ViewChange, mistake: None };
+        (0..3).for_each(|place| survives_for(points, Victim::One(place), 2));
+        survives_for(points, Victim::All, 2);
+    }
 }
 
 #[test]
@@ -62,7 +69,8 @@ fn a_state_transfer_survives_power_failures() {
     survives(Raft, 3, StateTransfer, (7, 13));
     // The replica that installs the state has the most to lose.
     for (protocol, replicas) in [(Pbft, 4), (Tendermint, 4), (Raft, 3)] {
-        let points = CrashPoints { protocol, replicas, scene: StateTransfer, mistake: None };
+        let points =
+            CrashPoints { relative: None, protocol, replicas, scene: StateTransfer, mistake: None };
         survives_for(points, Victim::One(replicas - 1), 1);
     }
 }
@@ -73,7 +81,13 @@ fn a_term_or_a_vote_that_is_not_durable_is_caught() {
     for (mistake, scene) in
         [("raft-term-not-durable", ViewChange), ("raft-vote-not-durable", Normal)]
     {
-        let points = CrashPoints { protocol: Raft, replicas: 3, scene, mistake: Some(mistake) };
+        let points = CrashPoints {
+            relative: None,
+            protocol: Raft,
+            replicas: 3,
+            scene,
+            mistake: Some(mistake),
+        };
         assert!(points.every(Victim::All, 1).is_err(), "{mistake:?}");
     }
 }

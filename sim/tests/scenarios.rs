@@ -204,6 +204,44 @@ fn two_candidates_defeat_each_other_until_messages_are_not_delayed_any_more() {
 }
 
 #[test]
+fn paxos_runs_its_first_phase_once_and_its_second_for_each_value() {
+    let played = play("paxos-two-phases");
+    says_in_order(
+        played,
+        &["PREPARE t1", "PROMISE t1", "APPEND t1", "A client writes", "APPEND t1"],
+    );
+    assert_eq!(played.elections.len(), 1);
+}
+
+#[test]
+fn a_higher_ballot_takes_the_promises_of_a_lower_one() {
+    let played = play("paxos-duel");
+    assert_eq!(leaders(played), [(5, 0), (6, 1), (7, 2)]);
+    assert_eq!(last_logs(played)[0], ["5", "7"], "nothing of ballot 6 is left");
+}
+
+#[test]
+fn paxos_and_vsr_pull_what_their_next_leader_lacks_and_zab_chooses_one_that_has_it() {
+    says_in_order(play("paxos-adopted-value"), &["c0 answered", "PROMISE", "PULLED", "r2 leader"]);
+    says_in_order(
+        play("vsr-view-change"),
+        &["START-VIEW-CHANGE", "DO-VIEW", "PULLED", "r2 leader"],
+    );
+    let played = play("zab-election");
+    says_in_order(played, &["for r1", "for r0", "NEW-EPOCH", "ACK-EPOCH", "r0 leader"]);
+    assert!(!played.diagram.contains("PULL"), "{}", played.diagram);
+}
+
+#[test]
+fn raft_and_zab_stall_where_only_a_replica_that_is_behind_reaches_a_majority() {
+    let table = scenario::leaders::table(3);
+    let stalls =
+        |row: &str| Vec::from_iter(row.split('|').skip(2).take(4).map(|it| it.contains("stalls")));
+    assert_eq!(stalls(table.lines().last().unwrap()), [true, false, false, true], "{table}");
+    assert_eq!(table.matches("stalls").count(), 2, "{table}");
+}
+
+#[test]
 fn one_lying_replica_of_three_breaks_raft() {
     says_in_order(play("raft-lying-leader"), &["c0 answered", "executed different blocks"]);
     says_in_order(play("raft-lying-follower"), &["c0 answered", "leads without the write"]);

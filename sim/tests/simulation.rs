@@ -1,7 +1,7 @@
 //! The simulator's suite: every property over many seeds, a sample of which is run twice.
 #![allow(clippy::unwrap_used, reason = "a test stops at surprises")]
 
-use conclave_config::Protocol;
+use conclave_config::{Algorithm, Protocol};
 use conclave_consensus::common::membership::Limits;
 use conclave_sim::client::Habit;
 use conclave_sim::coverage::{Coverage, kinds};
@@ -62,8 +62,22 @@ fn raft_keeps_every_property_in_every_seed_of_its_suite() {
         .collect();
     assert!(lines.is_empty(), "{}", lines.join("\n"));
     let missing = found.coverage.missing();
-    let missing: Vec<_> = missing.iter().filter(|mark| mark.protocol() == Protocol::Raft).collect();
+    let missing: Vec<_> = missing
+        .iter()
+        .filter(|mark| mark.protocol() == Protocol::Raft && !mark.is_of_relatives())
+        .collect();
     assert!(missing.is_empty(), "no seed reaches {missing:?}");
+}
+
+#[test]
+fn the_relatives_of_raft_keep_every_property_in_every_seed_of_their_suite() {
+    let jobs = std::thread::available_parallelism().map_or(1, usize::from);
+    for protocol in [Algorithm::Paxos, Algorithm::Vsr, Algorithm::Zab] {
+        let (options, until) = (Options::of(protocol), Until::Seeds(RAFT_SEEDS));
+        let found = hunt(&Hunt { from: 0, until, jobs, options, stop_at_first: true }, &|_| ());
+        let first = found.findings.first().map(|it| (it.seed, it.violation.to_string()));
+        assert_eq!(first, None, "conclave-sim run --protocol {protocol} --length long");
+    }
 }
 
 /// Seeds of the suite for Tendermint.
@@ -291,16 +305,18 @@ const DEFAULT_SEEDS: u64 = 400;
 
 #[test]
 fn a_default_hunt_keeps_every_property_and_has_every_kind_of_frame_and_request() {
-    let kinds_of = |protocol| {
-        let options = Options { protocol, length: Length::Mixed, ..Options::default() };
+    let kinds_of = |protocol: Algorithm| {
+        let options = Options { length: Length::Mixed, ..Options::of(protocol) };
+        let seeds = if protocol.relative().is_some() { DEFAULT_SEEDS / 2 } else { DEFAULT_SEEDS };
         kinds::record(|| {
-            for seed in 0..DEFAULT_SEEDS {
+            for seed in 0..seeds {
                 let violation = run::seed(seed, &options).violation;
                 assert_eq!(violation, None, "run --seed {seed} --protocol {protocol}");
             }
         })
     };
-    let threads = Protocol::ALL.map(|protocol| std::thread::spawn(move || kinds_of(protocol)));
+    let threads =
+        Vec::from_iter(Algorithm::ALL.iter().map(|it| std::thread::spawn(move || kinds_of(*it))));
     let seen = threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect();
     let name =
         |(path, variant): &kinds::Kind| format!("{}::{variant}", path.rsplit("::").next().unwrap());

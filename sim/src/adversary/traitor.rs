@@ -584,6 +584,7 @@ impl<E: Simulated> Node<E> {
                     let left = pass(adversaries, message, |mind, it| mind.sending_raft(target, it));
                     left.iter().map(Raft::encode).collect()
                 }
+                AnyMessage::Succession(message) => vec![message.encode()],
             });
         for bytes in frames.unwrap_or_default() {
             fabric.transmit_peer((self.id, to), false, &Arc::new(bytes), transmission.take());

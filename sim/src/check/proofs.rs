@@ -63,7 +63,7 @@ impl Proofs {
         let (parts, rotates) = match message {
             AnyMessage::Pbft(message) => (Structure::of(message), false),
             AnyMessage::Tendermint(message) => (Structure::of(message), true),
-            AnyMessage::Raft(_) => return Ok(()),
+            AnyMessage::Raft(_) | AnyMessage::Succession(_) => return Ok(()),
         };
         let message = message.in_pbft_terms();
         // These are the receiver's own votes, which its engine verifies.

@@ -6,6 +6,7 @@ use crate::check::Fact;
 use crate::engine::AnyMessage;
 use crate::fabric::ToClient;
 use crate::structure::{Structure, decode, type_of};
+use conclave_consensus::agreement::raft::family::message::Succession;
 use conclave_consensus::agreement::{byzantine, pbft, raft, tendermint};
 use conclave_consensus::clients::frames::client_wire::{ClientFrame, NodeFrame};
 use conclave_consensus::clients::frames::{browse_wire, feed_wire, page_wire, read_wire};
@@ -45,6 +46,7 @@ pub fn all() -> BTreeSet<Kind> {
         of::<tendermint::message::Message>,
         of::<byzantine::message::Shared>,
         of::<raft::message::Message>,
+        of::<Succession>,
         of::<TransferMessage>,
         of::<Change>,
         of::<ClientFrame>,
@@ -100,6 +102,7 @@ pub(crate) fn see(fact: &Fact<'_>) {
         Fact::Sent { message: AnyMessage::Pbft(message), .. } => note(|| message),
         Fact::Sent { message: AnyMessage::Tendermint(message), .. } => note(|| message),
         Fact::Sent { message: AnyMessage::Raft(message), .. } => note(|| message),
+        Fact::Sent { message: AnyMessage::Succession(message), .. } => note(|| message),
         Fact::ServedPages { reply, .. } => note(|| reply),
         Fact::Executed { executed, .. } => {
             note(|| &executed.batch.change);

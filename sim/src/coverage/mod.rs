@@ -23,10 +23,16 @@ impl Mark {
     #[must_use]
     pub fn protocol(&self) -> Protocol {
         match self.rule {
-            RAFT => Protocol::Raft,
+            RAFT | RELATIVES => Protocol::Raft,
             TENDERMINT => Protocol::Tendermint,
             _ => Protocol::Pbft,
         }
+    }
+
+    /// Whether only Paxos, VSR and ZAB reach it.
+    #[must_use]
+    pub fn is_of_relatives(&self) -> bool {
+        self.rule == RELATIVES
     }
 }
 
@@ -303,6 +309,12 @@ pub const MARKS: &[Mark] = &[
     tendermint("the votes of the position are repeated after a start"),
     tendermint("two proposals in one round"),
     tendermint("two votes in one step of a round"),
+    rare("a term is promised", RELATIVES),
+    rare("a named successor claims a term", RELATIVES),
+    rare("a candidate pulls entries", RELATIVES),
+    rare("a candidate searches for the last entry that it shares", RELATIVES),
+    rare("a candidate is too far behind to pull", RELATIVES),
+    rare("a candidate pulls no switch without its operator's consent", RELATIVES),
 ];
 
 const fn required(name: &'static str, rule: &'static str) -> Mark {
@@ -316,6 +328,9 @@ const RAFT: &str = "Raft";
 const fn raft(name: &'static str) -> Mark {
     Mark { name, rule: RAFT, required: false }
 }
+
+/// The group of marks that only Raft's relatives reach.
+const RELATIVES: &str = "Relatives of Raft";
 
 /// The group of marks that only Tendermint reaches.
 const TENDERMINT: &str = "Tendermint";

@@ -6,6 +6,7 @@ use crate::engine::AnyMessage;
 use conclave_consensus::agreement::engine::Reject;
 use conclave_consensus::agreement::pbft::message::Message;
 use conclave_consensus::agreement::raft;
+use conclave_consensus::agreement::raft::family::message::Succession;
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::common::message::{Change, kind};
 use conclave_consensus::common::outcome::Outcome;
@@ -16,6 +17,9 @@ pub(crate) fn see(fact: &Fact<'_>, interval: u64) {
     super::kinds::see(fact);
     match fact {
         Fact::Sent { message: AnyMessage::Raft(message), .. } => sent_by_raft(message),
+        Fact::Sent { message: AnyMessage::Succession(Succession::Promise { .. }), .. } => {
+            reached!("a term is promised");
+        }
         Fact::Sent { message, .. } => message.in_pbft_terms().iter().for_each(|it| sent(it)),
         Fact::Read { consistency: Consistency::Lease, .. } => {
             reached!("a read is answered by a lease");

@@ -11,7 +11,9 @@ use conclave_consensus::agreement::byzantine::{EngineConfig, RecoverError};
 use conclave_consensus::agreement::engine::{DecodeContext, Effect, Engine, JournalKey, Record};
 use conclave_consensus::agreement::pbft::certificate::primary;
 use conclave_consensus::agreement::pbft::{self, Pbft};
-use conclave_consensus::agreement::raft::{self, Raft, RaftConfig};
+use conclave_consensus::agreement::raft::family::Family;
+use conclave_consensus::agreement::raft::family::message::{Message as FamilyMessage, Succession};
+use conclave_consensus::agreement::raft::{self, RaftConfig};
 use conclave_consensus::agreement::tendermint::{self, Tendermint, proposer};
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::message::LedgerTip;
@@ -67,6 +69,8 @@ pub enum AnyMessage<'a> {
     Tendermint(&'a tendermint::message::Message),
     /// A message of Raft.
     Raft(&'a raft::message::Message),
+    /// A message by which a relative of Raft changes its leader.
+    Succession(&'a Succession),
 }
 
 impl<'a> AnyMessage<'a> {
@@ -75,7 +79,7 @@ impl<'a> AnyMessage<'a> {
         match self {
             Self::Pbft(message) => Some(Cow::Borrowed(message)),
             Self::Tendermint(message) => translation::to_pbft(message).map(Cow::Owned),
-            Self::Raft(_) => None,
+            Self::Raft(_) | Self::Succession(_) => None,
         }
     }
 }
@@ -169,7 +173,7 @@ impl Simulated for Tendermint {
     }
 }
 
-impl Simulated for Raft {
+impl Simulated for Family {
     const PROTOCOL: Protocol = Protocol::Raft;
 
     fn recover(from: Recovery) -> Recovered<Self> {
@@ -186,7 +190,11 @@ impl Simulated for Raft {
     }
 
     fn said(message: &Self::Message) -> AnyMessage<'_> {
-        AnyMessage::Raft(message)
+        match message {
+            FamilyMessage::Raft(message) => AnyMessage::Raft(message),
+            FamilyMessage::Succession(message) => AnyMessage::Succession(message),
+            _ => unreachable!("the simulator knows every message"),
+        }
     }
 
     fn told(tell: Tell, random: Random) -> Option<Box<dyn Story<Self>>> {

@@ -14,7 +14,8 @@ use crate::world::backups::Backups;
 use crate::world::{Outcome, World};
 use conclave_config::Protocol;
 use conclave_consensus::agreement::pbft::Pbft;
-use conclave_consensus::agreement::raft::Raft;
+use conclave_consensus::agreement::raft::family::Family;
+use conclave_consensus::agreement::raft::family::Relative;
 use conclave_consensus::agreement::tendermint::Tendermint;
 use conclave_crypto::simulation;
 
@@ -52,6 +53,8 @@ pub type Place = u16;
 pub struct CrashPoints {
     /// The protocol by which the replicas agree.
     pub protocol: Protocol,
+    /// The relative of Raft that they run, if that is their protocol.
+    pub relative: Option<Relative>,
     /// The number of replicas.
     pub replicas: u16,
     /// What happens to them.
@@ -69,7 +72,7 @@ impl CrashPoints {
         let run = match self.protocol {
             Protocol::Pbft => Self::run::<Pbft>,
             Protocol::Tendermint => Self::run::<Tendermint>,
-            Protocol::Raft => Self::run::<Raft>,
+            Protocol::Raft => Self::run::<Family>,
         };
         let leader = run(self, self.healthy(), Fate::After).leader.ok_or("no replica leads")?;
         let mut runs = 0;
@@ -105,6 +108,7 @@ impl CrashPoints {
             CrashScene::ViewChange => match self.protocol {
                 Protocol::Pbft => Some("NEW-VIEW built"),
                 Protocol::Tendermint => Some("a nil round ends without its timeout"),
+                Protocol::Raft if self.relative.is_some() => Some("a term is promised"),
                 Protocol::Raft => Some("a follower stands for election"),
             },
             // A leader of Raft sends the entries from its log, as it always does.
@@ -119,6 +123,7 @@ impl CrashPoints {
     fn healthy(self) -> Plan {
         let options = Options {
             protocol: self.protocol,
+            relative: self.relative,
             replicas: Some(self.replicas),
             attackers: Attackers::None,
             calm: true,
@@ -226,7 +231,8 @@ pub fn every(
     victim: Victim,
     stride: u64,
 ) -> Result<u64, String> {
-    CrashPoints { protocol, replicas: 4, scene, mistake: None }.every(victim, stride)
+    CrashPoints { relative: None, protocol, replicas: 4, scene, mistake: None }
+        .every(victim, stride)
 }
 
 /// One run of a scene.

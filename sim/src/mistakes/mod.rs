@@ -14,6 +14,7 @@ mod modules;
 mod proofs;
 mod pruning;
 mod reads;
+mod relatives;
 mod seals;
 mod slow_links;
 mod tendermint;
@@ -29,12 +30,15 @@ use super::plan::short::Length;
 use super::plan::slow_links::SlowLinks;
 use super::plan::{Attackers, Options, StoryChoice, protocol_arguments};
 use conclave_config::Protocol;
+use conclave_consensus::agreement::raft::family::Relative;
 
 /// The kind of run that may show a mistake. The seed decides everything that is not fixed here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shape {
     /// The protocol by which the replicas agree.
     pub protocol: Protocol,
+    /// The relative of Raft that they run, if that is their protocol.
+    pub relative: Option<Relative>,
     /// The attackers.
     pub attack: Who,
     /// Whether disks, clocks and links are without faults.
@@ -88,6 +92,7 @@ impl Shape {
         Options {
             wish,
             protocol,
+            relative: self.relative,
             replicas,
             attackers,
             mistake,
@@ -120,7 +125,7 @@ impl Shape {
         };
         let story = self.story.arguments();
         let replicas = self.replicas.map_or(String::new(), |n| format!(" --replicas {n}"));
-        let protocol = protocol_arguments(self.protocol);
+        let protocol = self.options(None).protocol_arguments();
         let (changes, pruning) = (self.changes.arguments(), self.pruning.arguments());
         let wish = self.wish.map_or(String::new(), |name| format!(" --wish {name}"));
         let coordination = self.coordination.arguments();
@@ -151,6 +156,7 @@ pub struct Mistake {
 /// The seed decides everything.
 const SEED: Shape = Shape {
     protocol: Protocol::Pbft,
+    relative: None,
     attack: Who::Random,
     calm: false,
     hasty: false,
@@ -253,6 +259,7 @@ pub fn all() -> impl Iterator<Item = &'static Mistake> {
         .chain(unaided::ALL)
         .chain(seals::ALL)
         .chain(collusion::ALL)
+        .chain(relatives::ALL)
 }
 
 /// The mistakes that need no change of members.

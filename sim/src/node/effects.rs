@@ -12,6 +12,7 @@ use crate::keys;
 use conclave_consensus::agreement::engine::{Engine as _, Evidence, Input, Reject, To};
 use conclave_consensus::agreement::pbft::message::Message;
 use conclave_consensus::agreement::raft;
+use conclave_consensus::agreement::raft::family::message::Succession;
 use conclave_consensus::agreement::replica::JournalWrite;
 use conclave_consensus::agreement::tendermint;
 use conclave_consensus::common::in_flight::Transmission;
@@ -405,6 +406,10 @@ impl<E: Simulated> Node<E> {
             AnyMessage::Pbft(message) => self.commits_itself(fabric, message),
             AnyMessage::Tendermint(message) => self.votes_in_round(fabric, message),
             AnyMessage::Raft(message) => self.leads_or_stands(fabric, message),
+            AnyMessage::Succession(Succession::Claim { term, .. }) => {
+                self.leaves(fabric, (0, term.0))
+            }
+            AnyMessage::Succession(_) => {}
         }
         let bytes = Arc::new(E::encode(message));
         for (target, transmission) in targets {

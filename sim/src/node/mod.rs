@@ -32,7 +32,8 @@ use conclave_consensus::agreement::engine::{
 };
 use conclave_consensus::agreement::evidence::Accusation;
 use conclave_consensus::agreement::pbft::Pbft;
-use conclave_consensus::agreement::raft::{Position, Raft};
+use conclave_consensus::agreement::raft::Position;
+use conclave_consensus::agreement::raft::family::Family;
 use conclave_consensus::agreement::replica::JournalWrite;
 use conclave_consensus::agreement::statements::certificate::Statement;
 use conclave_consensus::clients::server::reads::Reads;
@@ -235,7 +236,7 @@ pub struct Node<E: Simulated = Pbft> {
     pub last_end: Option<Ended>,
 }
 
-impl Node<Raft> {
+impl Node<Family> {
     /// The last position in its log, while it runs.
     #[must_use]
     pub fn last(&self) -> Option<Position> {

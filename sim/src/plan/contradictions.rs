@@ -8,6 +8,7 @@ use super::{Attackers, Options, StoryChoice};
 use crate::adversary::catalogue;
 use crate::story;
 use conclave_config::Protocol;
+use conclave_consensus::agreement::raft::family::Relative;
 use std::ops::RangeInclusive;
 
 /// The catalogue's numbers of the attacks on pages, feeds and leases.
@@ -36,6 +37,11 @@ impl Options {
                     "{name} is not a story of {protocol}; choose another --protocol"
                 ));
             }
+            if self.relative.is_none() && story::is_of_relatives(name) {
+                return Some(format!(
+                    "{name} is a story of paxos, vsr and zab; choose another --protocol"
+                ));
+            }
             if let Some(needed) =
                 story.replicas.filter(|it| self.replicas.is_some_and(|n| n != *it))
             {
@@ -62,6 +68,15 @@ impl Options {
         }
         if let Some(name) = self.mistake.filter(|it| it.starts_with("raft-") && !is_raft) {
             return Some(format!("the mistake {name} needs --protocol raft"));
+        }
+        let is_of_another_relative = |name: &&str| {
+            let start = name.split('-').next().unwrap_or_default();
+            let named = Relative::named(start);
+            (start == "takeover" && self.relative.is_none())
+                || (named.is_some() && named != self.relative)
+        };
+        if let Some(name) = self.mistake.filter(is_of_another_relative) {
+            return Some(format!("the mistake {name} needs another --protocol: paxos, vsr or zab"));
         }
         if !is_raft && self.replicas.is_some_and(|n| n < 4) {
             return Some(format!("{protocol} needs at least 4 replicas"));

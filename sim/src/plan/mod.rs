@@ -33,7 +33,8 @@ use super::operators::Wish;
 use super::random::Random;
 use super::story::{self, StoryEntry};
 use crate::fabric::losses::Losses;
-use conclave_config::Protocol;
+use conclave_config::{Algorithm, Protocol};
+use conclave_consensus::agreement::raft::family::Relative;
 use conclave_consensus::common::membership::Limits;
 use conclave_consensus::common::quorum::Faults;
 use conclave_consensus::host::Retention;
@@ -55,6 +56,8 @@ pub enum Attackers {
 pub struct Options {
     /// The protocol by which the replicas agree.
     pub protocol: Protocol,
+    /// The relative of Raft that they run, if that is their protocol.
+    pub relative: Option<Relative>,
     /// The number of replicas.
     pub replicas: Option<u16>,
     /// The attackers.
@@ -131,6 +134,19 @@ pub fn protocol_arguments(protocol: Protocol) -> String {
 }
 
 impl Options {
+    /// The options that fix nothing but the algorithm.
+    #[must_use]
+    pub fn of(algorithm: Algorithm) -> Self {
+        Self { protocol: algorithm.protocol(), relative: algorithm.relative(), ..Self::default() }
+    }
+
+    /// Returns the command-line arguments that ask for the protocol or its relative.
+    #[must_use]
+    pub fn protocol_arguments(&self) -> String {
+        let of_relative = |relative: Relative| format!(" --protocol {}", relative.name());
+        self.relative.map_or_else(|| protocol_arguments(self.protocol), of_relative)
+    }
+
     /// Returns the story of this seed. A run without other faults has only one that was asked for.
     fn story_of(&self, seed: u64) -> Option<(StoryEntry, Random)> {
         match self.story {
@@ -265,6 +281,8 @@ pub struct Plan {
     pub seed: u64,
     /// The protocol by which the replicas agree.
     pub protocol: Protocol,
+    /// The relative of Raft that they run, if that is their protocol.
+    pub relative: Option<Relative>,
     /// The number of replicas in the genesis.
     pub n: u16,
     /// The changes of versions and members, if the run has any.
@@ -441,6 +459,7 @@ impl Plan {
         Self {
             seed,
             protocol: options.protocol,
+            relative: options.relative,
             n,
             members,
             retentions: Vec::new(),
@@ -478,7 +497,11 @@ impl Plan {
     #[must_use]
     pub fn has_only_a_story(&self) -> bool {
         let has_attackers = !self.traitors.is_empty() || !self.hostile.is_empty();
-        self.is_quiet_but_for_its_story() && !has_attackers && self.members.is_none()
+        let asks_for_changes =
+            self.story.as_ref().is_some_and(|(it, _)| story::changes_members(it.name));
+        self.is_quiet_but_for_its_story()
+            && !has_attackers
+            && (self.members.is_none() || asks_for_changes)
     }
 
     fn is_quiet_but_for_its_story(&self) -> bool {

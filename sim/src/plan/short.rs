@@ -166,7 +166,9 @@ fn choose(seed: u64, options: &mut Options) {
             if !options.calm && !must_change && options.coordination != Coordination::Always =>
         {
             let tales = story::all().filter(|it| {
-                it.tell.is_of(options.protocol) && (may_change || !story::changes_members(it.name))
+                it.tell.is_of(options.protocol)
+                    && (options.relative.is_some() || !story::is_of_relatives(it.name))
+                    && (may_change || !story::changes_members(it.name))
             });
             let tale = in_turn(&tales.collect::<Vec<_>>(), turn);
             (options.story, options.calm) = (StoryChoice::Story(tale.name), random.chance(700));

@@ -8,6 +8,7 @@ use crate::engine::translation;
 use crate::fabric::{End, Passing};
 use conclave_config::Protocol;
 use conclave_consensus::agreement::pbft::message::{Message, Vote};
+use conclave_consensus::agreement::raft::family::message::Succession;
 use conclave_consensus::agreement::statements::certificate::Statement;
 use conclave_consensus::agreement::{raft, tendermint};
 use conclave_consensus::clients::frames::client_wire::{ClientFrame, NodeFrame};
@@ -244,6 +245,10 @@ impl Diagram {
                 self.describe_tendermint(&translation::decode_tendermint(bytes)?)
             }
             Protocol::Raft => {
+                if let Some(Ok(message)) = Succession::decode(bytes) {
+                    self.count_succession(from as u16, to as u16, &message, cut);
+                    return Some(message.to_string());
+                }
                 let message = wire::decode(bytes, wire::FRAME_BYTES_MAX).ok()?;
                 self.count(from, to, &message, cut);
                 self.describe_raft(&message)
@@ -373,6 +378,23 @@ impl Diagram {
             }
             Message::Append(Append { term, .. }) | Message::Heartbeat { term, .. } => {
                 self.elections.entry(term.0).or_default().leader = Some(from);
+            }
+            _ => {}
+        }
+    }
+
+    /// Records who polls for a ballot of Paxos, who stands, and who has promised.
+    fn count_succession(&mut self, from: u16, to: u16, message: &Succession, cut: bool) {
+        match message {
+            Succession::Poll { ballot, .. } => {
+                self.elections.entry(ballot.0).or_default().asked.insert(from);
+            }
+            Succession::Claim { term, .. } => {
+                self.elections.entry(term.0).or_default().votes.entry(from).or_default();
+            }
+            Succession::Promise { term, .. } if !cut => {
+                let votes = &mut self.elections.entry(term.0).or_default().votes;
+                votes.entry(to).or_default().insert(from);
             }
             _ => {}
         }

@@ -6,8 +6,10 @@
 //! ends, until every request is answered, and every property of the simulator is checked.
 
 mod diagram;
+pub mod leaders;
 mod pbft;
 mod raft;
+mod relatives;
 mod script;
 mod tendermint;
 
@@ -25,7 +27,8 @@ use super::story::Story;
 use super::world::World;
 use conclave_config::Protocol;
 use conclave_consensus::agreement::pbft::Pbft;
-use conclave_consensus::agreement::raft::Raft;
+use conclave_consensus::agreement::raft::family::Family;
+use conclave_consensus::agreement::raft::family::Relative;
 use conclave_consensus::agreement::tendermint::Tendermint;
 use conclave_crypto::simulation;
 use parking_lot::Mutex;
@@ -46,6 +49,7 @@ pub struct Scenario {
     replicas: u16,
     clients: usize,
     protocol: Protocol,
+    relative: Option<Relative>,
     /// Replicas that lie, each with the name of its attack.
     adversaries: &'static [(u16, &'static str)],
     faults: fn() -> Vec<Told>,
@@ -62,6 +66,7 @@ const PLAIN: Scenario = Scenario {
     replicas: 4,
     clients: 1,
     protocol: Protocol::Pbft,
+    relative: None,
     adversaries: &[],
     faults: Vec::new,
     steps: &[],
@@ -71,12 +76,15 @@ const PLAIN: Scenario = Scenario {
 /// Most seeds that are tried until one has the elections that a scenario needs.
 const SEEDS_MAX: u64 = 2_000;
 
+/// The `view_change_timeout_ms` of every scenario.
+const TIMEOUT_MS: u64 = 150;
+
 /// When the faults of a scenario without a script are over and its diagram ends, microseconds.
 const HEALS: u64 = 800_000;
 
 /// Every scenario.
 pub fn all() -> impl Iterator<Item = &'static Scenario> {
-    pbft::ALL.iter().chain(tendermint::ALL).chain(raft::ALL)
+    pbft::ALL.iter().chain(tendermint::ALL).chain(raft::ALL).chain(relatives::ALL)
 }
 
 /// The scenario of this name.
@@ -93,11 +101,14 @@ pub struct Played {
     pub violation: Option<&'static str>,
     /// The elections of Raft, by term.
     pub elections: BTreeMap<u64, Election>,
+    /// The time that the diagram shows, microseconds.
+    length: u64,
 }
 
 fn plan(scenario: &Scenario, seed: u64) -> Plan {
     let options = Options {
         protocol: scenario.protocol,
+        relative: scenario.relative,
         replicas: Some(4),
         attackers: Attackers::None,
         calm: true,
@@ -123,7 +134,7 @@ fn plan(scenario: &Scenario, seed: u64) -> Plan {
     plan.limits.window = 16;
     plan.limits.in_flight_max = 1;
     plan.limits.batch_requests_max = 8;
-    plan.limits.view_change_timeout_ms = 150;
+    plan.limits.view_change_timeout_ms = TIMEOUT_MS;
     plan.tick = 10_000;
     plan.speeds = vec![Speed { sync: (100, 100), wake: 0, ledger: (100, 100), checkpoint: 0 }; n];
     plan.skews = vec![0; n];
@@ -150,14 +161,18 @@ pub fn play(scenario: &Scenario) -> Played {
         Protocol::Pbft => play_with::<Pbft>(scenario, 1, |_| None).0,
         Protocol::Tendermint => play_with::<Tendermint>(scenario, 1, |_| None).0,
         Protocol::Raft => {
-            let script = |drawn| -> Option<Box<dyn Story<Raft>>> {
-                Some(Box::new(Script::new(scenario.steps, scenario.replicas, drawn)))
-            };
-            let mut played = (1..=SEEDS_MAX).map(|seed| play_with::<Raft>(scenario, seed, script));
+            let mut played = (1..=SEEDS_MAX).map(|seed| play_script(scenario, seed));
             let fit = played.find(|(_, fits)| *fits);
             fit.expect("some seed does what a scenario needs").0
         }
     }
+}
+
+fn play_script(scenario: &Scenario, seed: u64) -> (Played, bool) {
+    let script = |drawn| -> Option<Box<dyn Story<Family>>> {
+        Some(Box::new(Script::new(scenario.steps, scenario.replicas, drawn)))
+    };
+    play_with::<Family>(scenario, seed, script)
 }
 
 /// Plays one seed of a scenario. Returns the result, and whether its elections went as the scenario needs.
@@ -194,7 +209,8 @@ fn play_with<E: Simulated>(
     let fits = !drawn.unfit || sound && violation.is_some();
     let violation = violation.or((drawn.drawn.1 == u64::MAX).then_some("the script ends"));
     let diagram = describe(scenario, &drawn, violation);
-    (Played { diagram, violation, elections: drawn.elections.clone() }, fits)
+    let length = drawn.drawn.1 - drawn.drawn.0;
+    (Played { diagram, violation, elections: drawn.elections.clone(), length }, fits)
 }
 
 fn describe(scenario: &Scenario, drawn: &Diagram, violation: Option<&str>) -> String {
@@ -210,7 +226,12 @@ fn describe(scenario: &Scenario, drawn: &Diagram, violation: Option<&str>) -> St
         text.push_str(
             "t2: term 2, 5@t2: entry 5 of term 2; a log is shown as the terms of its entries\n",
         );
-        text.push_str("REQUEST-VOTE asks for a vote, VOTED gives it; PRE-VOTE and PRE-VOTED are about the next term\n");
+        text.push_str(match scenario.relative {
+            None => "REQUEST-VOTE asks for a vote, VOTED gives it; PRE-VOTE and PRE-VOTED are about the next term\n",
+            Some(Relative::Paxos) => "a ballot is shown as a term; APPEND is the paper's ACCEPT, and APPENDED its ACCEPTED\n",
+            Some(Relative::Vsr) => "a view is shown as a term; APPEND is the paper's PREPARE, and a view's first its START-VIEW\n",
+            Some(_) => "an epoch is shown as a term; APPEND is the paper's PROPOSE, and an epoch's first its NEW-LEADER\n",
+        });
     }
     let _ = write!(text, "\n{}\n", drawn.draw());
     let _ = match violation {

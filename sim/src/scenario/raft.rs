@@ -320,7 +320,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
 ];
 
-fn crash(id: u16) -> Fault {
+pub(super) fn crash(id: u16) -> Fault {
     Fault::Crash { id, boundary: None, down: LONG }
 }
 
@@ -328,22 +328,22 @@ fn start(id: u16) -> Fault {
     Fault::Start { id }
 }
 
-fn ask(more: u64) -> Fault {
+pub(super) fn ask(more: u64) -> Fault {
     Fault::Ask { more }
 }
 
 /// Cuts these off from all others, in both directions.
-fn part(side: &[End]) -> Fault {
+pub(super) fn part(side: &[End]) -> Fault {
     Fault::Partition { side: side.to_vec(), one_way: false }
 }
 
 /// Cuts the links from one end to these.
-fn cut(from: End, to: &[End]) -> Vec<Fault> {
+pub(super) fn cut(from: End, to: &[End]) -> Vec<Fault> {
     to.iter().map(|to| Fault::Cut { from, to: *to }).collect()
 }
 
 /// Makes messages between these slower, by microseconds.
-fn slow(one: End, other: End, by: u64) -> [Fault; 2] {
+pub(super) fn slow(one: End, other: End, by: u64) -> [Fault; 2] {
     [(one, other), (other, one)].map(|(from, to)| Fault::SlowLink { from, to, by })
 }
 

@@ -1,4 +1,4 @@
-//! The course of a scenario of Raft: steps that wait for each other. Replica 0 is the first leader in all of them.
+//! The course of a scenario of Raft: steps that wait for each other.
 //!
 //! Which replica stands for election first is random. A step that finds another order than the scenario needs asks for
 //! another seed; the course of things after an election is never a reason for that.
@@ -9,7 +9,7 @@ use crate::node::Node;
 use crate::plan::Fault;
 use crate::story::{Next, Story};
 use conclave_consensus::agreement::engine::ReplicaRole;
-use conclave_consensus::agreement::raft::Raft;
+use conclave_consensus::agreement::raft::family::Family;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ pub(super) type Step = fn(&ClusterView<'_>) -> Then;
 
 /// The cluster as a step sees it.
 pub(super) struct ClusterView<'a> {
-    nodes: &'a [Node<Raft>],
+    nodes: &'a [Node<Family>],
     elections: &'a BTreeMap<u64, Election>,
     /// Time since the last step, milliseconds.
     pub(super) waited_ms: u64,
@@ -40,7 +40,7 @@ pub(super) struct ClusterView<'a> {
 impl ClusterView<'_> {
     /// The newest term that has a leader, and that leader.
     pub(super) fn leader(&self) -> Option<(u64, u16)> {
-        let leads = |node: &Node<Raft>| {
+        let leads = |node: &Node<Family>| {
             node.status().filter(|it| it.has_role(ReplicaRole::Leader)).map(|it| (it.view, node.id))
         };
         self.nodes.iter().filter_map(leads).max()
@@ -59,9 +59,9 @@ impl ClusterView<'_> {
     /// Whether there is a leader, and all running replicas have executed the same log, which ends at `least` or later.
     pub(super) fn agree(&self, least: u64) -> bool {
         let mut running = self.nodes.iter().filter(|node| node.is_up());
-        let end = running.clone().find_map(Node::<Raft>::last);
+        let end = running.clone().find_map(Node::<Family>::last);
         let executed =
-            |node: &Node<Raft>| node.last() == end && node.height() == end.map(|end| end.index);
+            |node: &Node<Family>| node.last() == end && node.height() == end.map(|end| end.index);
         self.leader().is_some() && self.last_of_all() >= least && running.all(executed)
     }
 
@@ -74,7 +74,21 @@ impl ClusterView<'_> {
         self.elections.get(&term).cloned().unwrap_or_default()
     }
 
-    /// Begins most scenarios: waits until replica 0 leads the first term and all logs end at `last` or later.
+    /// The elections in which any replica has polled or stood, oldest first.
+    pub(super) fn elections(&self) -> Vec<&Election> {
+        self.elections.values().collect()
+    }
+
+    /// Waits until this replica is the first leader, and all logs end at `last` or later.
+    pub(super) fn led_by(&self, id: u16, last: u64, then: impl FnOnce() -> Then) -> Then {
+        match self.leader() {
+            Some((_, leader)) if leader != id || self.elections.len() > 1 => Then::TryAnotherSeed,
+            Some(_) if self.agree(last) => then(),
+            Some(_) | None => Then::Wait,
+        }
+    }
+
+    /// Begins most scenarios of Raft: waits until replica 0 leads the first term and all logs end at `last` or later.
     pub(super) fn begins(&self, last: u64, then: impl FnOnce() -> Then) -> Then {
         match self.leader() {
             Some((1, 0)) if self.agree(last) => then(),
@@ -179,7 +193,7 @@ impl Script {
 
     /// Draws each change of a replica's term and role. A replica that only asks for pre-votes is not drawn as a
     /// candidate.
-    fn see_roles(&mut self, nodes: &[Node<Raft>], now: u64) {
+    fn see_roles(&mut self, nodes: &[Node<Family>], now: u64) {
         for (node, known) in nodes.iter().zip(&mut self.roles) {
             let Some(status) = node.status() else { continue };
             if (status.view, &status.role) == (known.0, &known.1) {
@@ -196,13 +210,13 @@ impl Script {
     }
 }
 
-fn logs(nodes: &[Node<Raft>]) -> Vec<Log> {
-    let read = |node: &Node<Raft>| Log::read(&node.journal.read(0).unwrap_or_default());
+fn logs(nodes: &[Node<Family>]) -> Vec<Log> {
+    let read = |node: &Node<Family>| Log::read(&node.journal.read(0).unwrap_or_default());
     nodes.iter().map(read).collect()
 }
 
-impl Story<Raft> for Script {
-    fn look(&mut self, nodes: &[Node<Raft>], now: u64) -> Next {
+impl Story<Family> for Script {
+    fn look(&mut self, nodes: &[Node<Family>], now: u64) -> Next {
         self.see_roles(nodes, now);
         let Some((step, later)) = self.steps.split_first() else { return Next::Over(Vec::new()) };
         let mut diagram = self.diagram.lock();

@@ -7,7 +7,7 @@ use crate::node::Node;
 use crate::plan::Fault;
 use crate::random::Random;
 use conclave_consensus::agreement::engine::ReplicaRole;
-use conclave_consensus::agreement::raft::Raft;
+use conclave_consensus::agreement::raft::family::Family;
 
 pub(super) const TALE: StoryEntry = StoryEntry {
     name: "elections",
@@ -117,19 +117,19 @@ impl Elections {
     }
 }
 
-fn others(nodes: &[Node<Raft>], id: u16) -> Vec<u16> {
+fn others(nodes: &[Node<Family>], id: u16) -> Vec<u16> {
     nodes.iter().map(|node| node.id).filter(|other| *other != id).collect()
 }
 
 /// The replica that has this role in the newest term.
-fn newest(nodes: &[Node<Raft>], role: ReplicaRole) -> Option<u16> {
-    let status = |node: &Node<Raft>| node.status().map(|it| (it.view, it.has_role(role)));
+fn newest(nodes: &[Node<Family>], role: ReplicaRole) -> Option<u16> {
+    let status = |node: &Node<Family>| node.status().map(|it| (it.view, it.has_role(role)));
     let known = nodes.iter().filter_map(|node| status(node).map(|(view, is)| (view, is, node.id)));
     known.filter(|(_, is, _)| *is).max().map(|(.., id)| id)
 }
 
-impl Story<Raft> for Elections {
-    fn look(&mut self, nodes: &[Node<Raft>], now: u64) -> Next {
+impl Story<Family> for Elections {
+    fn look(&mut self, nodes: &[Node<Family>], now: u64) -> Next {
         match self.at {
             _ if nodes.len() == 1 => Next::Over(Vec::new()),
             Stage::Rests(until) if now < until => Next::Wait,

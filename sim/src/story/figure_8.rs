@@ -6,7 +6,8 @@ use super::{Next, Story, StoryEntry, Tell, ask};
 use crate::node::Node;
 use crate::plan::Fault;
 use conclave_consensus::agreement::engine::ReplicaRole;
-use conclave_consensus::agreement::raft::{Position, Raft};
+use conclave_consensus::agreement::raft::Position;
+use conclave_consensus::agreement::raft::family::Family;
 use conclave_consensus::common::types::Sequence;
 
 pub(super) const TALE: StoryEntry = StoryEntry {
@@ -64,8 +65,8 @@ pub(super) fn crash(id: u16) -> Fault {
 }
 
 /// The newest term that has a leader, and that leader.
-pub(super) fn leader(nodes: &[Node<Raft>]) -> Option<(u64, u16)> {
-    let leads = |node: &Node<Raft>| {
+pub(super) fn leader(nodes: &[Node<Family>]) -> Option<(u64, u16)> {
+    let leads = |node: &Node<Family>| {
         node.status().filter(|it| it.has_role(ReplicaRole::Leader)).map(|it| (it.view, node.id))
     };
     nodes.iter().filter_map(leads).max()
@@ -83,7 +84,7 @@ impl Figure8 {
     }
 
     /// Plays (a) and (b): only one follower gets the last entries of a leader.
-    fn begin(&mut self, nodes: &[Node<Raft>], now: u64) -> Next {
+    fn begin(&mut self, nodes: &[Node<Family>], now: u64) -> Next {
         let last = |id: u16| nodes[usize::from(id)].last();
         match self.at {
             Stage::Runs => {
@@ -108,7 +109,7 @@ impl Figure8 {
             }
             Stage::Fails(id, end) => {
                 let three = || [2, 3, 4].map(|place| &nodes[usize::from((id + place) % 5)]);
-                let term = |node: &Node<Raft>| node.status().map(|it| it.view);
+                let term = |node: &Node<Family>| node.status().map(|it| it.view);
                 let stands = three().into_iter().find(|node| {
                     let asked = three().iter().all(|other| term(other) == term(node));
                     let status = node.status();
@@ -125,8 +126,8 @@ impl Figure8 {
     }
 }
 
-impl Story<Raft> for Figure8 {
-    fn look(&mut self, nodes: &[Node<Raft>], now: u64) -> Next {
+impl Story<Family> for Figure8 {
+    fn look(&mut self, nodes: &[Node<Family>], now: u64) -> Next {
         if nodes.len() != 5 || now > self.until {
             return Next::Over(vec![Fault::Mend]);
         }
@@ -142,7 +143,7 @@ impl Story<Raft> for Figure8 {
                 self.next(Stage::Replicates(id, end), now, faults)
             }
             Stage::Replicates(id, end) => {
-                let holds = |node: &&Node<Raft>| {
+                let holds = |node: &&Node<Family>| {
                     let last = node.last();
                     node.id != id && last.is_some_and(|it| it.index > end.index)
                 };
@@ -156,7 +157,8 @@ impl Story<Raft> for Figure8 {
             }
             Stage::Replicated(id) if self.lasts(now, ANSWERED) => {
                 let Some((term, _)) = leader(nodes) else { return Next::Wait };
-                let of_term = |node: &&Node<Raft>| node.last().is_some_and(|it| it.term.0 == term);
+                let of_term =
+                    |node: &&Node<Family>| node.last().is_some_and(|it| it.term.0 == term);
                 let mut faults: Vec<Fault> =
                     nodes.iter().filter(of_term).map(|node| crash(node.id)).collect();
                 faults.extend([Fault::Mend, Fault::Start { id }]);

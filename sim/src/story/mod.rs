@@ -25,7 +25,7 @@ use super::plan::Fault;
 use super::random::Random;
 use conclave_config::Protocol;
 use conclave_consensus::agreement::pbft::Pbft;
-use conclave_consensus::agreement::raft::Raft;
+use conclave_consensus::agreement::raft::family::Family;
 use conclave_consensus::agreement::tendermint::Tendermint;
 
 /// The next move of a story.
@@ -55,7 +55,7 @@ pub enum Tell {
     /// Makes a story of PBFT.
     Pbft(fn(Random) -> Box<dyn Story>),
     /// Makes a story of Raft.
-    Raft(fn(Random) -> Box<dyn Story<Raft>>),
+    Raft(fn(Random) -> Box<dyn Story<Family>>),
     /// Makes a story of Tendermint.
     Tendermint(fn(Random) -> Box<dyn Story<Tendermint>>),
     /// Makes a story about what PBFT and Tendermint share, for the one and for the other.
@@ -117,6 +117,15 @@ pub const OF_MEMBERS: &[StoryEntry] = &[
     voters::LONGER_LEASE,
 ];
 
+/// All stories about the leader changes of Raft's relatives. Their clusters are those of [`OF_MEMBERS`].
+pub const OF_RELATIVES: &[StoryEntry] = &[
+    voters::FAR_BEHIND,
+    voters::DEAD_CHOICE,
+    voters::PULLED_PROMOTION,
+    voters::TWO_LISTS,
+    voters::NAMED_SUCCESSOR,
+];
+
 /// Blocks between two checkpoints, in a story about state transfer.
 pub const INTERVAL: u64 = 4;
 
@@ -125,7 +134,12 @@ const PERMILLE: u64 = 50;
 
 /// Every story.
 pub fn all() -> impl Iterator<Item = &'static StoryEntry> {
-    ALL.iter().chain(UNDRAWN).chain(rounds::ALL).chain(OF_RAFT).chain(OF_MEMBERS)
+    ALL.iter()
+        .chain(UNDRAWN)
+        .chain(rounds::ALL)
+        .chain(OF_RAFT)
+        .chain(OF_MEMBERS)
+        .chain(OF_RELATIVES)
 }
 
 /// The story of this name.
@@ -137,7 +151,13 @@ pub fn named(name: &str) -> Option<StoryEntry> {
 /// Whether the story of this name is about changes of members.
 #[must_use]
 pub fn changes_members(name: &str) -> bool {
-    OF_MEMBERS.iter().any(|tale| tale.name == name)
+    OF_MEMBERS.iter().any(|tale| tale.name == name) || is_of_relatives(name)
+}
+
+/// Whether the story of this name is about Raft's relatives, and not about Raft.
+#[must_use]
+pub fn is_of_relatives(name: &str) -> bool {
+    OF_RELATIVES.iter().any(|tale| tale.name == name)
 }
 
 /// Returns the story of this seed, if it has one, and its source of random numbers. Both come from a generator of their

@@ -8,7 +8,8 @@ use super::{Next, Story, StoryEntry, Tell, ask};
 use crate::node::Node;
 use crate::plan::Fault;
 use conclave_consensus::agreement::engine::ReplicaRole;
-use conclave_consensus::agreement::raft::{Position, Raft};
+use conclave_consensus::agreement::raft::Position;
+use conclave_consensus::agreement::raft::family::Family;
 use conclave_consensus::common::types::Sequence;
 
 pub(super) const TALE: StoryEntry = StoryEntry {
@@ -55,7 +56,7 @@ enum Stage {
 
 impl OldReplies {
     /// The next stage and the faults with which it begins, if the present one is complete.
-    fn advance(&mut self, nodes: &[Node<Raft>], waited: u64) -> Option<(Stage, Vec<Fault>)> {
+    fn advance(&mut self, nodes: &[Node<Family>], waited: u64) -> Option<(Stage, Vec<Fault>)> {
         let last = |id: u16| nodes[usize::from(id)].last();
         let status = |id: u16| nodes[usize::from(id)].status();
         let (first, follower) = (self.first, (self.first + 1) % 5);
@@ -104,12 +105,13 @@ impl OldReplies {
     }
 }
 
-impl Story<Raft> for OldReplies {
-    fn look(&mut self, nodes: &[Node<Raft>], now: u64) -> Next {
+impl Story<Family> for OldReplies {
+    fn look(&mut self, nodes: &[Node<Family>], now: u64) -> Next {
         let waited = now - self.since;
         let is_told = matches!(self.at, Stage::Returns)
             && leader(nodes).is_some_and(|(term, id)| {
-                let has_own = |node: &&Node<Raft>| node.last().is_some_and(|it| it.term.0 == term);
+                let has_own =
+                    |node: &&Node<Family>| node.last().is_some_and(|it| it.term.0 == term);
                 nodes.iter().filter(has_own).any(|node| node.id != id)
             });
         if nodes.len() != 5 || waited > LONGEST || is_told {

@@ -164,6 +164,9 @@ impl<E: Simulated> World<E> {
         let Plan { n, limits, tick, speeds, skews, paces, conditions, faults, .. } = plan;
         let connections = plan.clients.len() + plan.hostile.len();
         let mut genesis = genesis::<E>(n, connections as u16, limits);
+        if let Some(relative) = plan.relative {
+            relative.name().clone_into(&mut genesis.protocol);
+        }
         if plan.coordination.is_some() && plan.clients.len() > 1 {
             coordination::confine(&mut genesis, plan.clients.len() as u16 - 1);
         }

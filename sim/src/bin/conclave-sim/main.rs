@@ -1,9 +1,9 @@
 //! `conclave-sim`: attacks a simulated cluster, one seed at a time or many.
 
 use clap::{Parser, Subcommand};
-use conclave_config::Protocol;
 use conclave_config::print_line;
 use conclave_config::program::output;
+use conclave_config::{Algorithm, Protocol};
 use conclave_sim::adversary::{self, catalogue};
 use conclave_sim::application::Workload;
 use conclave_sim::check::Violation;
@@ -82,7 +82,7 @@ enum Command {
         only: Option<&'static Mistake>,
         /// Only the mistakes that are searched for with this protocol
         #[arg(long, conflicts_with = "only")]
-        protocol: Option<Protocol>,
+        protocol: Option<Algorithm>,
         /// Only one of several equal parts of the mistakes, such as 3/8
         #[arg(long, value_name = "K/N", conflicts_with = "only")]
         part: Option<Part>,
@@ -95,6 +95,12 @@ enum Command {
         /// Use the seeds of a default hunt of each mistake's protocol, and not the options that suit the mistake
         #[arg(long)]
         unaided: bool,
+    },
+    /// Compare how long Raft, Paxos, VSR and ZAB have no leader in five situations; T is the election timeout
+    Leaders {
+        /// Seeds for each figure
+        #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
+        seeds: u64,
     },
     /// Play a worked problem and draw its messages
     Scenario {
@@ -145,7 +151,7 @@ struct Setting {
     replicas: Option<u16>,
     /// The protocol of the replicas
     #[arg(long, default_value_t)]
-    protocol: Protocol,
+    protocol: Algorithm,
     /// Who attacks: the name of an attack, `random` or `none`
     #[arg(long, default_value = "random", value_parser = attackers)]
     attack: Attackers,
@@ -212,9 +218,9 @@ impl Setting {
         let mistake = self.mistake.map(|mistake| mistake.name);
         let Self { calm, hasty, changes, wish, pruning, coordination, .. } = *self;
         let story = self.story.unwrap_or_default();
-        let protocol = self.protocol;
         Options {
-            protocol,
+            protocol: self.protocol.protocol(),
+            relative: self.protocol.relative(),
             replicas,
             attackers,
             mistake,
@@ -245,7 +251,7 @@ impl Setting {
         let hasty = if self.hasty { " --hasty" } else { "" };
         let story = self.story.unwrap_or_default().arguments();
         let mistake = self.mistake.map_or(String::new(), |it| format!(" --mistake {}", it.name));
-        let protocol = protocol_arguments(self.protocol);
+        let protocol = self.options().protocol_arguments();
         if let Some(colluders) = self.colluders {
             return format!("{protocol} --colluders {colluders}{mistake}");
         }
@@ -324,7 +330,11 @@ fn main() -> ExitCode {
             ExitCode::SUCCESS
         }
         Command::Mutants { only, protocol, part, seeds, jobs, unaided } => {
-            let is_asked = |it: &&Mistake| protocol.is_none_or(|of| it.shapes[0].protocol == of);
+            let is_asked = |it: &&Mistake| {
+                protocol.is_none_or(|of| {
+                    (it.shapes[0].protocol, it.shapes[0].relative) == (of.protocol(), of.relative())
+                })
+            };
             let all: Vec<&'static Mistake> = match only {
                 Some(mistake) => vec![mistake],
                 None => part.unwrap_or(Part::WHOLE).of(mistakes::all().filter(is_asked)).collect(),
@@ -335,6 +345,10 @@ fn main() -> ExitCode {
             let found = mutants::search_all(&all, seeds, jobs.unwrap_or_else(cores), &show);
             judge(&found)
         }
+        Command::Leaders { seeds } => {
+            print_line!("{}", scenario::leaders::table(seeds));
+            ExitCode::SUCCESS
+        }
         Command::Scenario { name, .. } => play(name.as_deref()),
     }
 }
@@ -343,8 +357,9 @@ fn main() -> ExitCode {
 fn hunt_unaided(mistakes: &[&'static Mistake], seeds: u64, jobs: usize) -> ExitCode {
     let mut times = Vec::new();
     for Mistake { name, shapes, .. } in mistakes {
-        let (protocol, mistake) = (shapes[0].protocol, Some(*name));
-        let options = Options { protocol, mistake, length: Length::Mixed, ..Options::default() };
+        let (protocol, relative, mistake) = (shapes[0].protocol, shapes[0].relative, Some(*name));
+        let options =
+            Options { protocol, relative, mistake, length: Length::Mixed, ..Options::default() };
         let order =
             Hunt { from: 0, until: Until::Seeds(seeds), jobs, options, stop_at_first: true };
         let found = hunt::hunt(&order, &|_| ());
@@ -358,7 +373,7 @@ fn hunt_unaided(mistakes: &[&'static Mistake], seeds: u64, jobs: usize) -> ExitC
                 print_line!(
                     "  conclave-sim run --seed {}{} --mistake {name}",
                     it.seed,
-                    protocol_arguments(protocol)
+                    without.protocol_arguments()
                 );
             }
             None => print_line!("{name}: SURVIVED {} seeds and {seconds:.2} s", found.seeds),
@@ -595,7 +610,8 @@ fn report(found: &Found, order: &Hunt, setting: &Setting) -> ExitCode {
     );
     print_line!("traces {:032x}", found.traces);
     let mut missing = found.coverage.missing();
-    missing.retain(|mark| mark.protocol() == setting.protocol);
+    missing.retain(|mark| mark.protocol() == setting.protocol.protocol());
+    missing.retain(|mark| setting.protocol.relative().is_some() || !mark.is_of_relatives());
     print_line!("{} marks reached, {} never", found.coverage.reached().len(), missing.len());
     for mark in missing {
         print_line!(

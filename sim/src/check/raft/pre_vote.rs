@@ -1,15 +1,45 @@
 //! Pre-vote: a replica begins a term only if a majority would vote for it, or because the leader asked it to (Ongaro's
-//! thesis, §9.6 and §3.10). Otherwise a replica that was cut off would depose a leader that works.
+//! thesis, §9.6 and §3.10). Otherwise a replica that was cut off would depose a leader that works. The polls of Raft's
+//! relatives are held to the same.
 
 use super::super::{Check, Fact, Roles};
 use crate::engine::AnyMessage;
+use conclave_consensus::agreement::raft::family::Relative;
+use conclave_consensus::agreement::raft::family::message::Succession;
 use conclave_consensus::agreement::raft::message::Message;
 use conclave_consensus::common::types::Term;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The replicas that granted a pre-vote in each term.
+/// The replicas that have agreed to something.
 #[derive(Default)]
-pub(in super::super) struct PreVote(BTreeMap<Term, BTreeSet<u16>>);
+pub(in super::super) struct PreVote {
+    /// To a term, by a pre-vote or a poll of Paxos or VSR.
+    to_term: BTreeMap<Term, BTreeSet<u16>>,
+    /// To a candidate of ZAB, in any term.
+    to_candidate: BTreeMap<u16, BTreeSet<u16>>,
+    /// The terms that a named successor has begun.
+    handed_over: BTreeSet<Term>,
+}
+
+impl PreVote {
+    fn agrees(&mut self, replica: u16, term: Term) {
+        self.to_term.entry(term).or_default().insert(replica);
+    }
+
+    fn begins(&self, replica: u16, term: Term, roles: &Roles) -> Result<(), String> {
+        let agreed = self.to_term.get(&term).into_iter().chain(self.to_candidate.get(&replica));
+        let mut agree = BTreeSet::from_iter(agreed.flatten().copied());
+        // The check does not see the messages of liars, and counts them as if they had granted their pre-votes.
+        agree.extend(&roles.traitors);
+        agree.insert(replica);
+        // The candidate's log may end in any epoch, and with a removal that is not executed yet.
+        let fewest = roles.epochs.fewest_voters() - usize::from(roles.epochs.has_switched());
+        if agree.len() <= fewest / 2 {
+            return Err(format!("r{replica} begins term {term}, for which only {agree:?} are"));
+        }
+        Ok(())
+    }
+}
 
 impl Check for PreVote {
     fn name(&self) -> &'static str {
@@ -17,27 +47,27 @@ impl Check for PreVote {
     }
 
     fn see(&mut self, fact: &Fact<'_>, roles: &Roles) -> Result<(), String> {
-        match fact {
-            Fact::Sent { replica, message: AnyMessage::Raft(Message::PreVoted { term }) } => {
-                self.0.entry(*term).or_default().insert(*replica);
+        let Fact::Sent { replica, message } = *fact else { return Ok(()) };
+        match message {
+            AnyMessage::Raft(Message::PreVoted { term })
+            | AnyMessage::Succession(Succession::StartViewChange { term, .. }) => {
+                self.agrees(replica, term.next());
             }
-            Fact::Sent {
-                replica,
-                message: AnyMessage::Raft(Message::RequestVote { term, transfer: false, .. }),
-            } => {
-                let before = Term(term.0.saturating_sub(1));
-                let mut agree = self.0.get(&before).cloned().unwrap_or_default();
-                // The check does not see the messages of liars, and counts them as if they had granted their pre-votes.
-                agree.extend(&roles.traitors);
-                agree.insert(*replica);
-                // The candidate's log may end in any epoch, and with a removal that is not executed yet.
-                let fewest =
-                    roles.epochs.fewest_voters() - usize::from(roles.epochs.has_switched());
-                if agree.len() <= fewest / 2 {
-                    return Err(format!(
-                        "r{replica} begins term {term}, for which only {agree:?} are"
-                    ));
-                }
+            AnyMessage::Succession(Succession::Polled { ballot }) => self.agrees(replica, *ballot),
+            AnyMessage::Succession(Succession::Notification { choice: Some((_, id)), .. }) => {
+                self.to_candidate.entry(id.0).or_default().insert(replica);
+            }
+            AnyMessage::Succession(Succession::Claim { term, named: true, .. }) => {
+                self.handed_over.insert(*term);
+            }
+            AnyMessage::Succession(Succession::Promise { of: Relative::Vsr, term, .. })
+                if !self.handed_over.contains(term) =>
+            {
+                return self.begins(replica, *term, roles);
+            }
+            AnyMessage::Raft(Message::RequestVote { term, transfer: false, .. })
+            | AnyMessage::Succession(Succession::Claim { term, .. }) => {
+                return self.begins(replica, *term, roles);
             }
             _ => {}
         }

@@ -1,4 +1,4 @@
-//! Raft: stories about changes of voters (Ongaro's thesis, §4).
+//! Raft: stories about changes of voters (Ongaro's thesis, §4), and about the leader changes of its relatives.
 //!
 //! Each is a list of scenes. A scene waits for a state of the cluster and then causes its faults. Most mistakes here
 //! cost no write but stop the cluster until a replica returns. So a story may end with a majority that has to commit
@@ -7,17 +7,19 @@
 mod newcomers;
 mod removals;
 mod rivals;
+mod takeovers;
 
 pub(super) use newcomers::{LONE_LEARNER, UNKNOWN_KEY, UNKNOWN_PROMOTION};
 pub(super) use removals::{DEAD_VOTER, LONE_REMOVAL};
 pub(super) use rivals::{LONGER_LEASE, VOID_PROMOTION};
+pub(super) use takeovers::{DEAD_CHOICE, FAR_BEHIND, NAMED_SUCCESSOR, PULLED_PROMOTION, TWO_LISTS};
 
 use super::figure_8::{cut, leader};
 use super::{Next, Story, ask};
 use crate::node::Node;
 use crate::plan::Fault;
 use crate::random::Random;
-use conclave_consensus::agreement::raft::Raft;
+use conclave_consensus::agreement::raft::family::Family;
 use conclave_consensus::common::roster::Roster;
 use conclave_consensus::common::types::Sequence;
 
@@ -47,18 +49,20 @@ struct Cast {
 
 /// The cluster as a scene sees it.
 struct Stage<'a> {
-    nodes: &'a [Node<Raft>],
+    nodes: &'a [Node<Family>],
     /// The time since the scene before, microseconds.
     waited: u64,
 }
 
 /// The condition that has to hold after the last scene.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy)]
 enum Ending {
     /// The usual checks are enough.
     Open,
     /// The replicas that run are a majority, and commit a new block.
     Commits,
+    /// This function says how the story ends.
+    Judged(fn(&Cast, &Stage<'_>) -> Next),
 }
 
 struct Scenes {
@@ -78,7 +82,7 @@ fn story(
     scenes: &'static [Scene],
     ending: Ending,
     random: Random,
-) -> Box<dyn Story<Raft>> {
+) -> Box<dyn Story<Family>> {
     let cast = Cast { leader: 0, others: Vec::new(), spare: 0, subject: 0, delay: 0, random };
     Box::new(Scenes {
         voters,
@@ -91,19 +95,21 @@ fn story(
     })
 }
 
-impl Story<Raft> for Scenes {
-    fn look(&mut self, nodes: &[Node<Raft>], now: u64) -> Next {
+impl Story<Family> for Scenes {
+    fn look(&mut self, nodes: &[Node<Family>], now: u64) -> Next {
         let stage = Stage { nodes, waited: now - self.since };
         let is_late = stage.waited > LONGEST;
         let faults = match self.scenes.split_first() {
             Some(_) if is_late => return Next::Over(vec![Fault::Mend]),
             Some(_) if !self.has_begun => self.begin(&stage),
             Some((scene, rest)) => scene(&mut self.cast, &stage).inspect(|_| self.scenes = rest),
-            None if self.ending == Ending::Open || stage.height() > self.height.plus(IN_FLIGHT) => {
-                return Next::Over(vec![Fault::Mend]);
-            }
-            None if is_late => return Next::Stalled,
-            None => None,
+            None => match self.ending {
+                Ending::Judged(judge) => return judge(&self.cast, &stage),
+                Ending::Commits if stage.height() <= self.height.plus(IN_FLIGHT) => {
+                    return if is_late { Next::Stalled } else { Next::Wait };
+                }
+                Ending::Commits | Ending::Open => return Next::Over(vec![Fault::Mend]),
+            },
         };
         let Some(mut faults) = faults else { return Next::Wait };
         (self.since, self.height) = (now, stage.height());
@@ -133,7 +139,7 @@ impl Scenes {
 }
 
 impl Stage<'_> {
-    fn node(&self, id: u16) -> &Node<Raft> {
+    fn node(&self, id: u16) -> &Node<Family> {
         &self.nodes[usize::from(id)]
     }
 

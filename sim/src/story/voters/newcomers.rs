@@ -1,6 +1,6 @@
 //! Learners and new keys that only some voters know.
 
-use super::{Ending, MOMENT, Scene, part, story, withhold};
+use super::{Cast, Ending, MOMENT, Scene, Stage, part, story, withhold};
 use crate::operators::{Whom, Wish};
 use crate::plan::Fault;
 use crate::story::figure_8::crash;
@@ -18,12 +18,15 @@ pub(in crate::story) const UNKNOWN_PROMOTION: StoryEntry = StoryEntry {
 
 const UNKNOWN_PROMOTION_SCENES: &[Scene] = &[
     |_, _| Some(vec![Fault::Wish(Wish::Add)]),
-    |cast, stage| {
-        stage.changing_leader(cast).filter(|leader| *leader == cast.leader)?;
-        Some(withhold(cast.leader, &[cast.others[0], cast.spare]))
-    },
+    withhold_promotion,
     |cast, stage| stage.after(2 * MOMENT, vec![crash(cast.leader), Fault::Mend]),
 ];
+
+/// Waits until the leader has appended the promotion, and keeps it from the first follower and the learner.
+pub(super) fn withhold_promotion(cast: &mut Cast, stage: &Stage<'_>) -> Option<Vec<Fault>> {
+    stage.changing_leader(cast).filter(|leader| *leader == cast.leader)?;
+    Some(withhold(cast.leader, &[cast.others[0], cast.spare]))
+}
 
 /// A voter is cut off while another one is to get a new key, and then the leader dies. The two that are left have to
 /// accept each other.

@@ -35,7 +35,7 @@ use crate::agreement::links::Links;
 use crate::common::in_flight::Payload;
 use crate::common::membership::{Member, Membership};
 use crate::common::message::LedgerTip;
-use crate::common::types::{ClientId, ReplicaId, Sequence, SessionId, Timestamp};
+use crate::common::types::{ClientId, ReplicaId, Sequence, SessionId, Term, Timestamp};
 use crate::common::version::Consent;
 use conclave_crypto::versions::Feature;
 use std::collections::BTreeSet;
@@ -74,6 +74,18 @@ impl Family {
         let (raft, effects) = Raft::recover_in(manner, config, journal, tip, now)?;
         let effects = effects.into_iter().map(|it| it.map_message(Message::Raft)).collect();
         Ok((Self { raft, relative }, effects))
+    }
+
+    /// The relative that this replica runs; `None` for Raft itself.
+    #[must_use]
+    pub fn relative(&self) -> Option<Relative> {
+        self.relative.as_ref().map(|(_, state)| state.relative)
+    }
+
+    /// The current term, and the candidate that has this replica's vote in it.
+    #[must_use]
+    pub fn vote(&self) -> Option<(Term, ReplicaId)> {
+        Some((self.raft.term, self.raft.vote?))
     }
 
     /// Where the log ends.

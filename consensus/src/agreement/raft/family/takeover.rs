@@ -40,7 +40,7 @@ pub(super) trait LeaderChange: Send {
 
 /// The state of a takeover that outlasts a step.
 pub(super) struct State {
-    relative: Relative,
+    pub(super) relative: Relative,
     /// The term in which this replica polls.
     polls_in: Option<Term>,
     /// Holds while the core's role is [`Role::Claimant`].
