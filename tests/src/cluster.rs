@@ -5,8 +5,8 @@ use crate::hosts::{self, Network};
 use crate::node::Node;
 use crate::{binaries, wait};
 use conclave_client::cli::for_demo::Shape;
-use conclave_config::Protocol;
 use conclave_config::home::members_file::MembersFile;
+use conclave_config::{Algorithm, Protocol};
 use conclave_consensus::common::quorum::{Faults, Quorums};
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_crypto::keys::SecretKey;
@@ -37,6 +37,8 @@ const MEMORY_BYTES_MIN: u64 = 2 << 30;
 pub struct Setup {
     /// The protocol by which the replicas agree.
     pub protocol: Protocol,
+    /// The relative of Raft that they run in its place.
+    pub relative: Option<Algorithm>,
     /// Replicas, each of an organization of its own.
     pub replicas: usize,
     /// Clients for which a home directory is made.
@@ -60,6 +62,7 @@ impl Default for Setup {
     fn default() -> Self {
         Self {
             protocol: Protocol::Pbft,
+            relative: None,
             replicas: 4,
             clients: 2,
             limits: vec![("view_change_timeout_ms", VIEW_CHANGE_TIMEOUT.as_millis() as u64)],
@@ -78,6 +81,19 @@ impl Setup {
     #[must_use]
     pub fn raft() -> Self {
         Self { protocol: Protocol::Raft, replicas: 3, ..Self::default() }
+    }
+
+    /// The fewest replicas with which this algorithm tolerates one fault.
+    #[must_use]
+    pub fn of(algorithm: Algorithm) -> Self {
+        match algorithm.protocol() {
+            Protocol::Raft => {
+                Self { relative: algorithm.relative().and(Some(algorithm)), ..Self::raft() }
+            }
+            protocol @ (Protocol::Pbft | Protocol::Tendermint) => {
+                Self { protocol, ..Self::default() }
+            }
+        }
     }
 
     /// Four replicas that propose in turn.
@@ -145,7 +161,8 @@ impl Cluster {
         let network = Network::take();
         let hosts: Vec<_> = (0..setup.replicas).map(|i| network.host(i)).collect();
         let base = directory.path().join("net");
-        let Setup { protocol, replicas, clients, .. } = *setup;
+        let Setup { replicas, clients, .. } = *setup;
+        let protocol = setup.relative.unwrap_or(setup.protocol.into());
         let shape = Shape { name: "testnet", protocol, replicas, clients, ..Shape::default() };
         let (port, version) = (BASE_PORT.to_string(), setup.version.to_string());
         let more = ["--base-port", &port, "--cluster-version", &version];

@@ -160,7 +160,7 @@ fn an_invalid_genesis_is_refused_with_the_reason() {
             vec!["key"],
         ),
         ("not TOML", good.replace("[cluster]", "[cluster"), vec!["toml"]),
-        ("no protocol of ours", good.replace("\"pbft\"", "\"paxos\""), vec!["paxos", "pbft"]),
+        ("no protocol of ours", good.replace("\"pbft\"", "\"epaxos\""), vec!["epaxos", "pbft"]),
         ("another protocol", good.replace("\"pbft\"", "\"raft\""), vec!["genesis", "cluster"]),
         (
             "another protocol with the same journal",

@@ -3,7 +3,7 @@
 mod applications;
 mod ledger;
 
-use conclave_config::Protocol;
+use conclave_config::{Algorithm, Protocol};
 use conclave_tests::browser::Browser;
 use conclave_tests::cluster::{Cluster, Setup};
 use conclave_tests::page::Page;
@@ -177,6 +177,31 @@ fn raft_draws_its_own_messages_and_proves_nothing() {
     browser.click(".switch button:last-child");
     browser.until_text(".side", "That elects the leader.");
     browser.inspect("raft-election");
+}
+
+#[test]
+fn the_relatives_of_raft_draw_their_own_leader_changes() {
+    let Some(browser) = Browser::start(1280, 720) else { return };
+    for (algorithm, message) in [
+        (Algorithm::Paxos, "promise"),
+        (Algorithm::Vsr, "do-view-change"),
+        (Algorithm::Zab, "ack-epoch"),
+    ] {
+        let mut cluster = Cluster::start_with(&Setup::of(algorithm));
+        cluster.wait_ready();
+        let page = open(&cluster);
+        browser.prefer(&[STILL]);
+        browser.open(&page.url());
+        browser.until_text("h1", "3 of 3 vote, and 2 are needed.");
+        let leader = cluster.primary();
+        cluster.nodes[leader].kill();
+        cluster.conclave(0, &["--timeout", "60s", "put", "k", "v"]).succeeds();
+        browser.until_text("h1", "2 of 3 vote");
+        browser.click(".switch button:last-child");
+        browser.until_text(".side", "That elects the");
+        browser.until_text("main", message);
+        browser.inspect(algorithm.name());
+    }
 }
 
 #[test]

@@ -29,7 +29,7 @@ pub use flood::{Flood, flood};
 pub use liar::{Station, liar};
 pub use members::members;
 pub use network::network;
-pub use processes::{blackouts, kill, pause};
+pub use processes::{blackouts, kill, leaders, pause};
 pub use slowloris::slowloris;
 
 use crate::cluster::{Cluster, Setup};
@@ -37,7 +37,7 @@ use crate::node::Node;
 use crate::recorder::Recorder;
 use crate::workload::{Acknowledged, Workload};
 use crate::{audit, linearizable, wait};
-use conclave_config::Protocol;
+use conclave_config::Algorithm;
 use std::fmt;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -56,7 +56,7 @@ const PROGRESS: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug)]
 pub struct Order {
     /// The protocol by which the replicas agree.
-    pub protocol: Protocol,
+    pub protocol: Algorithm,
     /// How long the cluster is disturbed.
     pub time: Duration,
     /// How long the undisturbed cluster is measured before that.
@@ -79,7 +79,7 @@ impl Default for Order {
     /// A siege of a few seconds, for tests.
     fn default() -> Self {
         Self {
-            protocol: Protocol::Pbft,
+            protocol: Algorithm::Pbft,
             time: Duration::from_secs(6),
             calm: Duration::from_secs(2),
             clients: 2,
@@ -95,12 +95,7 @@ impl Default for Order {
 impl Order {
     /// Returns the setup of the cluster, with `more_clients` beside the clients that write.
     fn setup(&self, more_clients: usize) -> Setup {
-        let setup = match self.protocol {
-            Protocol::Pbft => Setup::default(),
-            Protocol::Raft => Setup::raft(),
-            Protocol::Tendermint => Setup::tendermint(),
-        };
-        Setup { clients: self.clients + more_clients, ..setup }
+        Setup { clients: self.clients + more_clients, ..Setup::of(self.protocol) }
     }
 }
 
@@ -352,7 +347,10 @@ impl Siege {
         let Err(reason) = wait::within(READY, || nodes().try_for_each(Node::ready)) else {
             return;
         };
-        assert!(!self.order.protocol.rotates(), "no round leaves a replica behind: {reason}");
+        assert!(
+            !self.order.protocol.protocol().rotates(),
+            "no round leaves a replica behind: {reason}"
+        );
         let behind = nodes().filter(|node| node.ready().is_err()).count();
         assert!(behind <= self.cluster.quorums.f(), "{behind} replicas cast no votes: {reason}");
         let view = |node: &Node| node.status_number("view").expect("a replica that runs");

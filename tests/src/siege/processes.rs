@@ -40,6 +40,28 @@ pub fn kill(order: &Order, every: Duration) -> Report {
     siege.end()
 }
 
+/// Kills the leader with SIGKILL, `times` times. It starts again once writes go on without it.
+///
+/// # Panics
+/// If a check of the siege fails.
+#[must_use]
+pub fn leaders(order: &Order, times: u32) -> Report {
+    let (mut siege, _) = begin("leaders", order);
+    siege.disturb(|siege| {
+        for _ in 0..times {
+            siege.all_run();
+            let leader = siege.cluster.primary();
+            siege.cluster.nodes[leader].kill();
+            siege.wait_for_more(super::WRITES_AFTER);
+            siege.cluster.nodes[leader].start();
+            siege.cluster.wait_ready();
+        }
+    });
+    siege.note(format!("kills         {times}, each of the leader"));
+    siege.calm_again();
+    siege.end()
+}
+
 /// Kills all replicas at once with SIGKILL, `times` times. Between two kills at least `every` passes, and writes have
 /// to go on again.
 ///
