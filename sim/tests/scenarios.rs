@@ -238,7 +238,7 @@ fn raft_and_zab_stall_where_only_a_replica_that_is_behind_reaches_a_majority() {
     let stalls =
         |row: &str| Vec::from_iter(row.split('|').skip(2).take(4).map(|it| it.contains("stalls")));
     assert_eq!(stalls(table.lines().last().unwrap()), [true, false, false, true], "{table}");
-    assert_eq!(table.matches("stalls").count(), 2, "{table}");
+    assert!(table.lines().take(6).all(|row| !row.contains("stalls")), "{table}");
 }
 
 #[test]

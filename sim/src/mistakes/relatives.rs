@@ -78,6 +78,12 @@ pub(super) const ALL: &[Mistake] = &[
         &[among(3, Vsr, "named-successor")],
     ),
     mistake(
+        "paxos-successor-overrides-any-leader",
+        "a named successor gets promises from the followers of a later leader",
+        &["leases"],
+        &[among(5, Paxos, "late-successor")],
+    ),
+    mistake(
         "takeover-never-given-up",
         "a candidate that cannot pull stands again and again",
         &["liveness"],

@@ -2,7 +2,7 @@
 //!
 //! Each situation is a script, played with many seeds. Its pause lasts from its text until a new leader has executed its log.
 
-use super::raft::{ask, crash, part};
+use super::raft::{ask, crash, cut, part};
 use super::script::{ClusterView, Step, Then};
 use super::{PLAIN, Scenario, TIMEOUT_MS, play_script};
 use crate::plan::Fault;
@@ -20,7 +20,7 @@ const REPLICAS: u16 = 5;
 const ALGORITHMS: [Algorithm; 4] =
     [Algorithm::Raft, Algorithm::Paxos, Algorithm::Vsr, Algorithm::Zab];
 
-const SITUATIONS: [(&str, &[Step]); 5] = [
+const SITUATIONS: [(&str, &[Step]); 6] = [
     (
         "the leader dies",
         &[|scene| led(scene, |leader| Then::Tell("", vec![crash(leader)])), recovers],
@@ -33,7 +33,7 @@ const SITUATIONS: [(&str, &[Step]); 5] = [
         ],
     ),
     (
-        "all stand at once, with a round trip of 0.3 T",
+        "links return when all have timed out, with a round trip of 0.3 T",
         &[
             |scene| led(scene, |leader| Then::Do([cut_all(None), vec![crash(leader)]].concat())),
             |scene| after(scene, || Then::Tell("", [vec![Fault::Mend], slow_all()].concat())),
@@ -43,18 +43,22 @@ const SITUATIONS: [(&str, &[Step]); 5] = [
     (
         "the next in line is behind, and times out first",
         &[
-            falls_behind,
+            |scene| led(scene, |leader| falls_behind(next(leader))),
             |scene| after_lag(scene, |leader| vec![Fault::Mend, crash(leader)]),
             recovers,
         ],
     ),
     (
-        "only a replica that is behind reaches a majority",
+        "the replica with the highest id keeps only one link",
+        &[|scene| led(scene, |leader| Then::Tell("", one_link(leader))), recovers],
+    ),
+    (
+        "only the second in line reaches a majority, and it is behind",
         &[
-            falls_behind,
+            |scene| led(scene, |leader| falls_behind(next(next(leader)))),
             |scene| {
                 after_lag(scene, |leader| {
-                    [vec![Fault::Mend, crash(leader)], cut_all(Some(next(leader)))].concat()
+                    [vec![Fault::Mend, crash(leader)], cut_all(Some(next(next(leader))))].concat()
                 })
             },
             recovers,
@@ -122,8 +126,16 @@ fn after(scene: &ClusterView<'_>, then: impl FnOnce() -> Then) -> Then {
     if scene.waited_ms < 3 * ELECTION_TIMEOUT_MS { Then::Wait } else { then() }
 }
 
-fn falls_behind(scene: &ClusterView<'_>) -> Then {
-    led(scene, |leader| Then::Do(vec![part(&[next(leader).into()]), ask(3)]))
+fn falls_behind(id: u16) -> Then {
+    Then::Do(vec![part(&[id.into()]), ask(3)])
+}
+
+/// Lets the leader die, and leaves the last of the others a link to the first one only.
+fn one_link(leader: u16) -> Vec<Fault> {
+    let others = Vec::from_iter((0..REPLICAS).filter(|id| *id != leader).map(usize::from));
+    let (last, middle) = (others[3], &others[1..3]);
+    let back = middle.iter().flat_map(|id| cut(*id, &[last]));
+    back.chain(cut(last, middle)).chain([crash(leader)]).collect()
 }
 
 fn after_lag(scene: &ClusterView<'_>, faults: impl FnOnce(u16) -> Vec<Fault>) -> Then {

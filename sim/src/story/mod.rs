@@ -124,6 +124,7 @@ pub const OF_RELATIVES: &[StoryEntry] = &[
     voters::PULLED_PROMOTION,
     voters::TWO_LISTS,
     voters::NAMED_SUCCESSOR,
+    voters::LATE_SUCCESSOR,
 ];
 
 /// Blocks between two checkpoints, in a story about state transfer.

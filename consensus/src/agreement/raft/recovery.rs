@@ -132,7 +132,8 @@ impl Raft {
         vec![Record { key: record::INITIAL, bytes: wire::encode(&initial), lazy: false }]
     }
 
-    /// The engine as it is after a start, and the effects to carry out first.
+    /// The engine as it is after a start, and the effects to carry out first. It holds Raft's elections;
+    /// [`Family`](super::family::Family) runs whichever relative the genesis names.
     ///
     /// # Errors
     /// [`RecoverError`].

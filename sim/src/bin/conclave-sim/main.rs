@@ -96,7 +96,7 @@ enum Command {
         #[arg(long)]
         unaided: bool,
     },
-    /// Compare how long Raft, Paxos, VSR and ZAB have no leader in five situations; T is the election timeout
+    /// Compare how long Raft, Paxos, VSR and ZAB have no leader in six situations; T is the election timeout
     Leaders {
         /// Seeds for each figure
         #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]

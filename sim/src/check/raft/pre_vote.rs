@@ -57,7 +57,7 @@ impl Check for PreVote {
             AnyMessage::Succession(Succession::Notification { choice: Some((_, id)), .. }) => {
                 self.to_candidate.entry(id.0).or_default().insert(replica);
             }
-            AnyMessage::Succession(Succession::Claim { term, named: true, .. }) => {
+            AnyMessage::Succession(Succession::Claim { term, named_in: Some(_), .. }) => {
                 self.handed_over.insert(*term);
             }
             AnyMessage::Succession(Succession::Promise { of: Relative::Vsr, term, .. })

@@ -12,7 +12,9 @@ mod takeovers;
 pub(super) use newcomers::{LONE_LEARNER, UNKNOWN_KEY, UNKNOWN_PROMOTION};
 pub(super) use removals::{DEAD_VOTER, LONE_REMOVAL};
 pub(super) use rivals::{LONGER_LEASE, VOID_PROMOTION};
-pub(super) use takeovers::{DEAD_CHOICE, FAR_BEHIND, NAMED_SUCCESSOR, PULLED_PROMOTION, TWO_LISTS};
+pub(super) use takeovers::{
+    DEAD_CHOICE, FAR_BEHIND, LATE_SUCCESSOR, NAMED_SUCCESSOR, PULLED_PROMOTION, TWO_LISTS,
+};
 
 use super::figure_8::{cut, leader};
 use super::{Next, Story, ask};

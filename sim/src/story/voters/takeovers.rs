@@ -7,6 +7,7 @@ use crate::operators::Wish;
 use crate::plan::Fault;
 use crate::story::figure_8::{crash, cut};
 use crate::story::{Next, StoryEntry, Tell, ask};
+use conclave_consensus::agreement::engine::ReplicaRole;
 use conclave_consensus::agreement::raft::family::{Family, Relative};
 use std::collections::BTreeSet;
 
@@ -134,3 +135,30 @@ fn another_leads(cast: &Cast, stage: &Stage<'_>) -> Next {
         Next::Broken("writes pause briefly", "the named successor does not lead".to_owned())
     }
 }
+
+/// The leader names a successor and dies. Nobody hears the successor until another replica leads with a lower ballot of Paxos,
+/// and has a lease.
+pub(in crate::story) const LATE_SUCCESSOR: StoryEntry = StoryEntry {
+    name: "late-successor",
+    transfers: false,
+    replicas: Some(5),
+    tell: Tell::Raft(|random| story(5, LATE_SUCCESSOR_SCENES, Ending::Open, random)),
+};
+
+const LATE_SUCCESSOR_SCENES: &[Scene] = &[
+    |_, stage| stage.after(4 * MOMENT, vec![Fault::TransferLeadership]),
+    |cast, stage| {
+        let stands = |id: &u16| {
+            stage.node(*id).status().is_some_and(|it| it.has_role(ReplicaRole::Candidate))
+        };
+        cast.subject = (0..5).find(stands)?;
+        Some([part(&[cast.subject], &[0, 1, 2, 3, 4]), vec![crash(cast.leader)]].concat())
+    },
+    |cast, stage| {
+        let has_lease =
+            |id: &u16| stage.node(*id).process.as_ref().is_some_and(|it| it.lease_until_ms > 0);
+        let leader = stage.leader().filter(has_lease)?;
+        Some([vec![Fault::Mend], part(&[cast.subject], &[leader])].concat())
+    },
+    |_, stage| stage.after(4 * MOMENT, Vec::new()),
+];

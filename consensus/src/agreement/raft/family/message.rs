@@ -125,8 +125,8 @@ pub enum Succession {
         of: Relative,
         /// The candidate's term.
         term: Term,
-        /// Whether the leader has named it as its successor.
-        named: bool,
+        /// The term whose leader has named it as its successor, if one has.
+        named_in: Option<Term>,
     },
     /// The sender has journaled its vote for the receiver, and takes no more entries of earlier terms.
     Promise {
@@ -204,8 +204,8 @@ impl fmt::Display for Succession {
         let ViewStep { message, view } = self.view_step();
         write!(f, "{} t{view}", message.to_ascii_uppercase())?;
         match self {
-            Self::Poll { .. } | Self::Polled { .. } | Self::Claim { named: false, .. } => Ok(()),
-            Self::Claim { named: true, .. } => write!(f, " transfer"),
+            Self::Poll { .. } | Self::Polled { .. } | Self::Claim { named_in: None, .. } => Ok(()),
+            Self::Claim { named_in: Some(_), .. } => write!(f, " transfer"),
             Self::StartViewChange { last, primary, .. } => write!(f, " last={last} for r{primary}"),
             Self::Notification { round, choice: None, .. } => write!(f, " round={round}"),
             Self::Notification { round, choice: Some((last, id)), .. } => {

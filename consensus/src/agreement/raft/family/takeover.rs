@@ -52,8 +52,8 @@ pub(super) struct State {
 /// What a candidate has collected.
 #[derive(Default)]
 pub(super) struct Candidacy {
-    /// Whether the leader has named this replica as its successor.
-    named: bool,
+    /// The term whose leader has named this replica as its successor.
+    named_in: Option<Term>,
     /// The other replicas that have promised, each with the end of its log.
     promises: BTreeMap<ReplicaId, Position>,
     /// The pull that awaits its answer.
@@ -172,7 +172,7 @@ impl<'a> Takeover<'a> {
             change.on_message(self, from, &message);
         }
         match message {
-            Succession::Claim { term, named, .. } => self.on_claim(from, term, named),
+            Succession::Claim { term, named_in, .. } => self.on_claim(from, term, named_in),
             Succession::Promise { term, last, .. } => self.on_promise(from, term, last),
             Succession::Pull { term, after } => self.on_pull(from, term, after),
             Succession::Pulled { after, append } => self.on_pulled(from, after, append),
@@ -193,7 +193,8 @@ impl<'a> Takeover<'a> {
     ) {
         if self.raft.accepts_transfer(from, term) && self.stand(change.next_term(self.raft)) {
             reached!("a named successor claims a term");
-            self.state.candidacy.named = !mistake!("takeover-successor-unmarked");
+            self.state.candidacy.named_in =
+                Some(term).filter(|_| !mistake!("takeover-successor-unmarked"));
             self.claim();
         }
     }
@@ -217,13 +218,21 @@ impl<'a> Takeover<'a> {
     /// Asks for promises, if this replica is the candidate. Those that have promised answer again: their logs may have changed.
     pub(super) fn claim(&mut self) {
         if self.is_candidate() {
-            let (of, named) = (self.state.relative, self.state.candidacy.named);
-            self.send(To::Others, Succession::Claim { of, term: self.raft.term, named });
+            let (of, named_in) = (self.state.relative, self.state.candidacy.named_in);
+            self.send(To::Others, Succession::Claim { of, term: self.raft.term, named_in });
         }
     }
 
-    fn on_claim(&mut self, from: ReplicaId, term: Term, named: bool) {
-        if !self.raft.refuses_earlier_term(from, term) && (named || !self.withholds_votes()) {
+    fn on_claim(&mut self, from: ReplicaId, term: Term, named_in: Option<Term>) {
+        // A leader that names a successor gives up its own lease. It cannot give up that of a later leader, whose ballot may
+        // be below the successor's.
+        let is_released = |named_in| {
+            self.raft.term <= named_in || mistake!("paxos-successor-overrides-any-leader")
+        };
+        let is_repeated = (self.raft.term, self.raft.vote) == (term, Some(from));
+        let may_promise =
+            is_repeated || named_in.is_some_and(is_released) || !self.withholds_votes();
+        if !self.raft.refuses_earlier_term(from, term) && may_promise {
             self.promise(from, term);
         }
     }
