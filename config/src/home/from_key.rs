@@ -11,7 +11,7 @@ use super::{GovernanceOptions, InitOptions, default_http, node_config, node_text
 use crate::error::ConfigError;
 use crate::files::{HomePaths, create_directory, replace_file};
 use crate::genesis;
-use crate::protocol::Protocol;
+use crate::protocol::Algorithm;
 use conclave_consensus::common::membership::{Genesis, Member};
 use conclave_consensus::common::version::{ClusterVersion, LeftBehind};
 use conclave_crypto::{PublicKey, SecretKey};
@@ -38,7 +38,7 @@ pub fn restore(
     let member = entry_of(key.public(), &genesis, &members, advice).map_err(|message| {
         ConfigError::Invalid { path: options.key.clone(), line: None, message }
     })?;
-    require_restorable(home, &member, Protocol::of(&genesis))?;
+    require_restorable(home, &member, Algorithm::of(&genesis))?;
     let place = HomePaths {
         genesis: reference(&options.genesis, home)?,
         key: reference(&options.key, home)?,
@@ -86,9 +86,13 @@ fn entry_of(
     })
 }
 
-fn require_restorable(home: &Path, member: &Member, protocol: Protocol) -> Result<(), ConfigError> {
+fn require_restorable(
+    home: &Path,
+    member: &Member,
+    protocol: Algorithm,
+) -> Result<(), ConfigError> {
     super::client_home::refuse_home(home)?;
-    if protocol.rejoins() || home.join("data/journal").exists() {
+    if protocol.protocol().rejoins() || home.join("data/journal").exists() {
         return Ok(());
     }
     Err(ConfigError::Option(format!(

@@ -41,7 +41,7 @@ func ToleratesLies() bool {
 	return Protocol() == "pbft" || Protocol() == "tendermint"
 }
 
-// Protocol returns the protocol of this run: pbft, tendermint, raft or etcd.
+// Protocol returns the protocol of this run: one of Conclave's, or etcd.
 func Protocol() string { return os.Getenv("CONFORMANCE_PROTOCOL") }
 
 // Installed returns the path of something that the script `run` has installed.
@@ -64,7 +64,7 @@ func start(t T, node, attack string) *Cluster {
 		return &Cluster{t: t, etcd: StartEtcd(t)}
 	}
 	c := &Cluster{t: t, node: node, directory: filepath.Join(t.TempDir(), "net"), host: Host()}
-	c.Replicas = make([]*Process, map[string]int{"pbft": 4, "tendermint": 4, "raft": 3}[Protocol()])
+	c.Replicas = make([]*Process, map[string]int{"pbft": 4, "tendermint": 4, "raft": 3, "paxos": 3, "vsr": 3, "zab": 3}[Protocol()])
 	c.run("conclave-node", "testnet", "--protocol", Protocol(), "--replicas", fmt.Sprint(len(c.Replicas)),
 		"--clients", "1", "--hosts", c.host, "--base-port", fmt.Sprint(basePort), "--out", c.directory)
 	signal := filepath.Join(c.directory, "attack")
