@@ -261,7 +261,10 @@ pub enum HelloFault {
         ours: Role,
     },
     /// Another genesis.
-    #[error("this side's cluster is {ours}, the other's {theirs}; compare the genesis files")]
+    // Both sides show these words.
+    #[error(
+        "the two sides are of different clusters, {ours} and {theirs}; compare the genesis files"
+    )]
     Cluster {
         /// The cluster of the other side.
         theirs: Digest,

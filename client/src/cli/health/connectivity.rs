@@ -4,6 +4,7 @@
 //! call itself a backup.
 
 use conclave_client_lib::client::DetailedStatus;
+use conclave_consensus::agreement::engine::ReplicaRole;
 use conclave_consensus::clients::frames::client_wire::NodeStatus;
 use conclave_consensus::common::quorum::{Faults, Quorums};
 
@@ -36,7 +37,10 @@ impl<'a> Connectivity<'a> {
             Ok(status) => status.engine.normal,
             Err(_) => self.is_reached_by_others(row),
         };
-        self.largest_group(counts).is_some()
+        // A candidate's connections may be to peers that have just died. If they had a leader, it would hear that one.
+        let mut replies = self.rows.iter().filter_map(|row| row.replica.status.as_ref().ok());
+        !replies.all(|status| status.engine.has_role(ReplicaRole::Candidate))
+            && self.largest_group(counts).is_some()
     }
 
     /// Whether so many replicas report a connection with this one that one of them tells the truth.

@@ -181,11 +181,16 @@ impl Survey {
         }
         for proposal in &Vec::from_iter(self.proposals()) {
             let id = &proposal.id.to_string()[..ID_DIGITS];
+            // A deployment needs more than a quorum.
+            let (listed, quorum) =
+                (governance.proposals.iter().find(|it| it.id == proposal.id), self.sizes.quorum());
+            let needed = listed
+                .map_or(quorum, |it| governance.votes_needed(it, &configuration.members, quorum));
             let problem = format!(
                 "Proposal {id} to {} has {} of {} required votes, and expires on {}; not voted: {}.",
                 proposal.motion,
                 governance.votes(proposal, &configuration.members),
-                self.sizes.quorum(),
+                needed,
                 date(proposal.expires),
                 names(self.not_voted(proposal)),
             );

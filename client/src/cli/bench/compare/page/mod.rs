@@ -7,6 +7,7 @@
 mod plots;
 
 use conclave_client_lib::text::thousands;
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use super::result::Comparison;
@@ -71,7 +72,14 @@ fn result(comparison: &Comparison) -> String {
             comparison.load.clients, side.label, (*rate)?.median, (*p50)?.median
         ))
     });
-    sentences.collect::<Vec<_>>().join(" ")
+    let crash_only = BTreeSet::from_iter(
+        comparison.sides.iter().filter(|it| !it.tolerates_lies).map(|it| it.protocol),
+    );
+    let noise = (crash_only.len() > 1).then(|| {
+        let names = listed(&Vec::from_iter(crash_only.into_iter().map(str::to_owned)));
+        format!("Between {names}, such differences are noise: they differ only in how they change their leader.")
+    });
+    sentences.chain(noise).collect::<Vec<_>>().join(" ")
 }
 
 /// Joins items as in "a, b and c".
