@@ -5,9 +5,10 @@
 //! term.
 
 use super::super::{Check, Fact, Roles};
-use super::{Log, Logs};
+use super::{Log, Logs, TERM_AND_VOTE};
 use conclave_consensus::agreement::engine::JournalKey;
 use conclave_consensus::common::types::{Sequence, Term};
+use conclave_consensus::common::wire;
 use conclave_crypto::digest::Digest;
 use std::collections::BTreeMap;
 
@@ -19,6 +20,8 @@ type Held = (Digest, Option<Term>);
 pub(in super::super) struct LogMatching {
     logs: Logs,
     entries: BTreeMap<(Sequence, Term), Held>,
+    /// The replica that wrote an entry, as long as no other has.
+    sole_holders: BTreeMap<(Sequence, Term), u16>,
 }
 
 impl LogMatching {
@@ -26,6 +29,11 @@ impl LogMatching {
         let Some(log) = self.logs.0.get(&replica) else { return Ok(()) };
         let Some((term, batch)) = log.entries.get(&index).copied() else { return Ok(()) };
         let before = Log::term(log, Sequence(index.0 - 1));
+        if !self.entries.contains_key(&(index, term)) {
+            self.sole_holders.insert((index, term), replica);
+        } else if self.sole_holders.get(&(index, term)) != Some(&replica) {
+            self.sole_holders.remove(&(index, term));
+        }
         let (known, follows) = self.entries.entry((index, term)).or_insert((batch, before));
         let same = *known == batch && (*follows == before || follows.is_none() || before.is_none());
         *follows = follows.or(before);
@@ -35,6 +43,23 @@ impl LogMatching {
             Err(format!("r{replica} holds another entry {index} of term {term}"))
         }
     }
+
+    /// A lone voter, or a primary of VSR, can vote for itself and lead in one step. If it loses that write, it has sent nothing
+    /// in the term, and may lead it again with other entries.
+    fn forget_unseen(&mut self, replica: u16, records: &[(JournalKey, Vec<u8>)]) {
+        let record = records.iter().find(|(key, _)| *key == TERM_AND_VOTE);
+        let decoded =
+            record.and_then(|(_, bytes)| wire::decode(bytes, wire::CONTROL_BYTES_MAX).ok());
+        let (durable, vote): (Term, Option<u16>) = decoded.unwrap_or_default();
+        self.sole_holders.retain(|entry @ (_, term), holder| {
+            let is_unseen =
+                *holder == replica && (*term > durable || (*term == durable && vote.is_none()));
+            if is_unseen {
+                self.entries.remove(entry);
+            }
+            !is_unseen
+        });
+    }
 }
 
 impl Check for LogMatching {
@@ -42,12 +67,10 @@ impl Check for LogMatching {
         "log matching"
     }
 
-    fn see(&mut self, fact: &Fact<'_>, roles: &Roles) -> Result<(), String> {
+    fn see(&mut self, fact: &Fact<'_>, _: &Roles) -> Result<(), String> {
         self.logs.see(fact);
-        if matches!(fact, Fact::Recovered { .. }) && roles.epochs.fewest_voters() == 1 {
-            // A replica that is a cluster by itself may lose entries and the record of its term with its power. It then
-            // writes other entries of the same index and term, and nobody saw the lost ones.
-            self.entries.clear();
+        if let Fact::Recovered { replica, records } = fact {
+            self.forget_unseen(*replica, records);
         }
         let Fact::Journals { replica, write } = fact else { return Ok(()) };
         for record in &write.records {

@@ -21,6 +21,9 @@ use conclave_consensus::common::wire;
 use conclave_crypto::digest::{Digest, digest};
 use std::collections::BTreeMap;
 
+/// The journal's key for the current term, and the vote in it.
+const TERM_AND_VOTE: JournalKey = JournalKey::Named(1);
+
 /// The journal's key for the index at which the log ends.
 const LAST: JournalKey = JournalKey::Named(2);
 
