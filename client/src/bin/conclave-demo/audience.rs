@@ -6,11 +6,15 @@ use conclave_client::cli::proxy::{Link, Proxies, behind};
 use conclave_config::ExitCode;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::time::Duration;
 
 use super::members::{NEWCOMER, newcomer_address};
 use super::slides;
 use super::story::{ORGANIZATIONS, Story};
 use super::traitor::PROGRAM;
+
+/// The longest time for which writes pause while a replica restarts as a traitor.
+const RESTART_MAX: Duration = Duration::from_secs(10);
 
 /// The least time between two rejoins of one replica. An audience that wipes disks does not wait for the default of ten
 /// minutes.
@@ -184,6 +188,11 @@ impl Audience {
         // A replica that does not lead proposes no batches, so it lies about checkpoints.
         node.arguments = if leads { Vec::new() } else { vec!["--attack", "checkpoints"] };
         node.start()?;
+        // The pause lasts until it votes again, which it cannot while the audience keeps too many others away.
+        let votes = self
+            .cluster
+            .until("the traitor to vote", |rows| rows[id].as_ref()?.engine.normal.then_some(()));
+        let _ = tokio::time::timeout(RESTART_MAX, votes).await;
         Ok(if leads {
             "its replica now proposes different contents for one block"
         } else {

@@ -311,7 +311,7 @@ fn a_hello_that_differs_is_refused_with_what_differs() {
     let (node, rogue) = victim(|_| {});
     let cases = [
         (Hello { version: 9, ..hello() }, CloseCode::Version, "version 1, the other 9"),
-        (Hello { cluster: Digest::ZERO, ..hello() }, CloseCode::Cluster, "the other's 00000000"),
+        (Hello { cluster: Digest::ZERO, ..hello() }, CloseCode::Cluster, "and 00000000"),
         (Hello { from: 2, ..hello() }, CloseCode::Identity, "from 2 to 1"),
         (Hello { role: Role::Client, ..hello() }, CloseCode::Malformed, "check the port"),
     ];
