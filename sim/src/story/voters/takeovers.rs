@@ -41,7 +41,7 @@ pub(in crate::story) const DEAD_CHOICE: StoryEntry = StoryEntry {
 
 const DEAD_CHOICE_SCENES: &[Scene] = &[
     |cast, _| {
-        let deaf = cast.others[..3].iter().flat_map(|id| cut(*id, [cast.others[3]].into_iter()));
+        let deaf = cast.others[..3].iter().flat_map(|id| cut(*id, [cast.others[3]]));
         Some(deaf.chain([crash(cast.leader)]).collect())
     },
     |cast, stage| stage.after(16 * MOMENT, vec![crash(cast.others[3]), Fault::Mend]),
