@@ -181,12 +181,12 @@ fn raft_draws_its_own_messages_and_proves_nothing() {
 
 #[test]
 fn the_relatives_of_raft_draw_their_own_leader_changes() {
-    let Some(browser) = Browser::start(1280, 720) else { return };
     for (algorithm, message) in [
         (Algorithm::Paxos, "promise"),
         (Algorithm::Vsr, "do-view-change"),
         (Algorithm::Zab, "ack-epoch"),
     ] {
+        let Some(browser) = Browser::start(1280, 720) else { return };
         let mut cluster = Cluster::start_with(&Setup::of(algorithm));
         cluster.wait_ready();
         let page = open(&cluster);
