@@ -47,7 +47,7 @@ pub use self::message::Relative;
 /// One replica of Raft, or of the relative that its genesis names.
 pub struct Family {
     raft: Raft,
-    /// What replaces Raft's elections, if anything does.
+    /// A relative runs this leader change in place of Raft's elections. Raft itself has none.
     relative: Option<(Box<dyn LeaderChange>, State)>,
 }
 

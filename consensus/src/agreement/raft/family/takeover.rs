@@ -2,8 +2,8 @@
 //!
 //! A replica that misses its leader *polls* the others, in the way of its [`LeaderChange`], until that names a candidate and
 //! a term. The candidate *claims* the term, and each replica *promises* it to one candidate, whatever their logs. The
-//! candidate [pulls](super::pulling) the best log, and leads once a majority has promised whose logs end no later than its
-//! own. That is the condition on which Raft elects, so Raft's proof of safety holds as it is.
+//! candidate [pulls](super::pulling) the best log, and leads once its own log ends at or above those of a majority that has
+//! promised. That is the condition on which Raft elects, so Raft's proof of safety holds as it is.
 
 use super::super::Raft;
 use super::super::election::{Manner, Role};
@@ -49,7 +49,7 @@ pub(super) struct State {
     sits_out_until_ms: u64,
 }
 
-/// What a candidate has collected.
+/// The state of a candidate in its term.
 #[derive(Default)]
 pub(super) struct Candidacy {
     /// The term whose leader has named this replica as its successor.
@@ -296,8 +296,8 @@ impl<'a> Takeover<'a> {
         }
     }
 
-    /// Ends a candidacy that cannot get the best log, or not in time. If the replica stood again at once, it might outbid the only one that
-    /// can lead.
+    /// Ends a candidacy that cannot get the best log, or not in time. If the replica stood again at once, it might
+    /// outbid the only one that can lead.
     pub(super) fn give_up(&mut self) {
         if mistake!("takeover-never-given-up") {
             return;

@@ -1,9 +1,9 @@
 //! Viewstamped Replication (Liskov and Cowling, "Viewstamped Replication Revisited", 2012, §4.2): the view's number says who
 //! leads.
 //!
-//! A replica that misses the primary sends START-VIEW-CHANGE. Whoever has that from a majority enters the next view, and
-//! sends DO-VIEW-CHANGE to its primary. The blank entry is START-VIEW. Unlike the paper's replicas these have disks, so
-//! they need no recovery protocol.
+//! A replica that misses the primary sends START-VIEW-CHANGE. Once a replica has received that message from a majority, it
+//! enters the next view and sends DO-VIEW-CHANGE to the view's primary. The blank entry is START-VIEW. Unlike the paper's
+//! replicas these have disks, so they need no recovery protocol.
 
 use super::super::Raft;
 use super::super::election::Manner;
