@@ -36,9 +36,7 @@ const MEMORY_BYTES_MIN: u64 = 2 << 30;
 #[derive(Clone, Debug)]
 pub struct Setup {
     /// The protocol by which the replicas agree.
-    pub protocol: Protocol,
-    /// The relative of Raft that they run in its place.
-    pub relative: Option<Algorithm>,
+    pub protocol: Algorithm,
     /// Replicas, each of an organization of its own.
     pub replicas: usize,
     /// Clients for which a home directory is made.
@@ -61,8 +59,7 @@ impl Default for Setup {
     /// machine does not depose a primary that does its work.
     fn default() -> Self {
         Self {
-            protocol: Protocol::Pbft,
-            relative: None,
+            protocol: Algorithm::Pbft,
             replicas: 4,
             clients: 2,
             limits: vec![("view_change_timeout_ms", VIEW_CHANGE_TIMEOUT.as_millis() as u64)],
@@ -80,26 +77,22 @@ impl Setup {
     /// Three replicas that may crash and do not lie.
     #[must_use]
     pub fn raft() -> Self {
-        Self { protocol: Protocol::Raft, replicas: 3, ..Self::default() }
+        Self { protocol: Algorithm::Raft, replicas: 3, ..Self::default() }
     }
 
     /// The fewest replicas with which this algorithm tolerates one fault.
     #[must_use]
-    pub fn of(algorithm: Algorithm) -> Self {
-        match algorithm.protocol() {
-            Protocol::Raft => {
-                Self { relative: algorithm.relative().and(Some(algorithm)), ..Self::raft() }
-            }
-            protocol @ (Protocol::Pbft | Protocol::Tendermint) => {
-                Self { protocol, ..Self::default() }
-            }
+    pub fn of(protocol: Algorithm) -> Self {
+        match protocol.engine() {
+            Protocol::Raft => Self { protocol, ..Self::raft() },
+            Protocol::Pbft | Protocol::Tendermint => Self { protocol, ..Self::default() },
         }
     }
 
     /// Four replicas that propose in turn.
     #[must_use]
     pub fn tendermint() -> Self {
-        Self { protocol: Protocol::Tendermint, ..Self::default() }
+        Self { protocol: Algorithm::Tendermint, ..Self::default() }
     }
 
     /// The same cluster without consents, which stays at version 1.
@@ -161,8 +154,7 @@ impl Cluster {
         let network = Network::take();
         let hosts: Vec<_> = (0..setup.replicas).map(|i| network.host(i)).collect();
         let base = directory.path().join("net");
-        let Setup { replicas, clients, .. } = *setup;
-        let protocol = setup.relative.unwrap_or(setup.protocol.into());
+        let Setup { protocol, replicas, clients, .. } = *setup;
         let shape = Shape { name: "testnet", protocol, replicas, clients, ..Shape::default() };
         let (port, version) = (BASE_PORT.to_string(), setup.version.to_string());
         let more = ["--base-port", &port, "--cluster-version", &version];

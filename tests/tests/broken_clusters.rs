@@ -2,7 +2,6 @@
 //!
 //! Each row gets a testnet of its own that has not started yet. It breaks that, and names the home from which to ask.
 
-use conclave_config::Protocol;
 use conclave_tests::machine::Machine;
 use conclave_tests::node::Node;
 use conclave_tests::traitor::Attack;
@@ -154,7 +153,7 @@ fn pbft() -> Setup {
 }
 
 fn alone() -> Setup {
-    Setup { protocol: Protocol::Raft, replicas: 1, ..Setup::default() }
+    Setup { replicas: 1, ..Setup::raft() }
 }
 
 fn examine(setup: &Setup, breakage: fn(&mut Broken), home: &str, condition: &str, words: &[&str]) {

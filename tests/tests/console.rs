@@ -3,7 +3,7 @@
 mod applications;
 mod ledger;
 
-use conclave_config::{Algorithm, Protocol};
+use conclave_config::Algorithm;
 use conclave_tests::browser::Browser;
 use conclave_tests::cluster::{Cluster, Setup};
 use conclave_tests::page::Page;
@@ -155,7 +155,7 @@ fn tendermint_draws_prevotes_and_precommits() {
 #[test]
 fn raft_draws_its_own_messages_and_proves_nothing() {
     let Some(browser) = Browser::start(1280, 720) else { return };
-    let setup = Setup { protocol: Protocol::Raft, replicas: 7, ..Setup::default() };
+    let setup = Setup { replicas: 7, ..Setup::raft() };
     let mut cluster = Cluster::start_with(&setup);
     cluster.wait_ready();
     let page = open(&cluster);

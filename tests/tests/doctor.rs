@@ -108,7 +108,7 @@ fn a_replica_that_only_some_reach_is_named() {
 #[test]
 fn nothing_can_be_written_with_one_replica_dead_and_another_cut_off() {
     for (protocol, replicas) in [(Protocol::Pbft, 4), (Protocol::Raft, 3)] {
-        let mut cluster = Cluster::generate(&Setup { protocol, replicas, ..Setup::default() });
+        let mut cluster = Cluster::generate(&Setup { replicas, ..Setup::of(protocol.into()) });
         let proxies = proxy::before(&cluster);
         cluster.start_all();
         cluster.wait_ready();

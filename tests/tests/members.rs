@@ -43,7 +43,7 @@ fn decisions(cluster: &Cluster, replica: usize) -> Vec<serde_json::Value> {
 fn joins_and_leaves(setup: &Setup) {
     let mut cluster = Cluster::start_with(setup);
     let (before, after) = (text(&cluster.scratch("before")), text(&cluster.scratch("after")));
-    let signs = setup.protocol.rejoins();
+    let signs = setup.protocol.engine().rejoins();
     let put = |cluster: &Cluster, receipt: &str| {
         let more: &[&str] = if signs { &["--receipt", receipt] } else { &[] };
         cluster.conclave(1, &[&["put", "k", "v"], more].concat()).succeeds();

@@ -80,7 +80,7 @@ fn protocol_that_tolerates_lies(name: &str) -> Result<Protocol, String> {
             "a replica lies in the story, and {protocol} tolerates no lies; its last two steps show what a lie does there"
         ));
     }
-    Ok(protocol.protocol())
+    Ok(protocol.engine())
 }
 
 /// Runs the command line of `conclave-demo` and returns the exit code for the process. `tell` gets the arguments and

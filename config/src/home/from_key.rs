@@ -92,7 +92,7 @@ fn require_restorable(
     protocol: Algorithm,
 ) -> Result<(), ConfigError> {
     super::client_home::refuse_home(home)?;
-    if protocol.protocol().rejoins() || home.join("data/journal").exists() {
+    if protocol.engine().rejoins() || home.join("data/journal").exists() {
         return Ok(());
     }
     Err(ConfigError::Option(format!(

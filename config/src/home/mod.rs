@@ -354,7 +354,7 @@ pub(crate) fn write_node<E: From<ConfigError>>(
         return Err(ConfigError::Option(message).into());
     }
     let cluster = genesis.cluster();
-    let records = genesis.protocol.parse::<Algorithm>()?.protocol().initial_records();
+    let records = genesis.protocol.parse::<Algorithm>()?.engine().initial_records();
     create_directory(home)?;
     // This file is written before the journal, so that a journal without it is never taken for half made.
     write_partial(&file, &node_text(cluster, member, place, http))?;

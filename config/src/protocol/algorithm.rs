@@ -42,9 +42,9 @@ impl Algorithm {
         genesis.protocol.parse().unwrap_or_default()
     }
 
-    /// The protocol whose journal and proofs it has.
+    /// The protocol whose engine it runs, and whose journal and proofs it has.
     #[must_use]
-    pub const fn protocol(self) -> Protocol {
+    pub const fn engine(self) -> Protocol {
         match self {
             Self::Pbft => Protocol::Pbft,
             Self::Tendermint => Protocol::Tendermint,
@@ -68,7 +68,7 @@ impl Algorithm {
     pub const fn name(self) -> &'static str {
         match self.relative() {
             Some(relative) => relative.name(),
-            None => self.protocol().name(),
+            None => self.engine().name(),
         }
     }
 
@@ -78,19 +78,17 @@ impl Algorithm {
         match self {
             Self::Paxos => "ballot",
             Self::Vsr => "view",
-            Self::Pbft | Self::Tendermint | Self::Raft | Self::Zab => {
-                self.protocol().view_or_term()
-            }
+            Self::Pbft | Self::Tendermint | Self::Raft | Self::Zab => self.engine().view_or_term(),
         }
     }
 
     /// Refuses a number of replicas that it does not take, and says which it takes.
     pub(crate) fn check_replicas(self, count: usize) -> Result<(), String> {
-        let (min, max) = self.protocol().replicas().into_inner();
+        let (min, max) = self.engine().replicas().into_inner();
         if (min..=max).contains(&count) {
             return Ok(());
         }
-        Err(match self.protocol() {
+        Err(match self.engine() {
             Protocol::Pbft | Protocol::Tendermint => {
                 format!("expected {min} to {max}: {self} with at least {min} tolerates one liar")
             }
@@ -141,7 +139,7 @@ mod tests {
             let name = algorithm.name();
             assert_eq!(name.parse::<Algorithm>().ok(), Some(algorithm));
             assert!(Algorithm::NAMES.contains(&format!("{name:?}")));
-            let crashes = algorithm.protocol() == Protocol::Raft;
+            let crashes = algorithm.engine() == Protocol::Raft;
             assert_eq!(Faults::tolerated_by(name) == Faults::Crash, crashes);
         }
     }

@@ -48,7 +48,7 @@ impl Protocol {
     /// The protocol of a genesis. One that was read from a file names a known protocol; any other counts as the default.
     #[must_use]
     pub fn of(genesis: &Genesis) -> Self {
-        Algorithm::of(genesis).protocol()
+        Algorithm::of(genesis).engine()
     }
 
     /// Its name in files and on command lines.

@@ -21,3 +21,4 @@ mod restored;
 mod rules;
 mod slow;
 mod stale;
+mod zab;

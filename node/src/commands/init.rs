@@ -92,7 +92,7 @@ impl FoundingArgs {
             return Ok(None);
         };
         let limits = settings::limits(&limit, files.len())?;
-        let options = AssembleOptions { name, protocol: protocol.protocol(), limits, files };
+        let options = AssembleOptions { name, protocol: protocol.engine(), limits, files };
         Ok(Some(assemble::found_with(protocol, &options)?))
     }
 }
@@ -101,7 +101,7 @@ impl FoundingArgs {
 /// rejoin: nobody could tell it what it voted for.
 fn refuse_to_return(options: &InitOptions, genesis: &Genesis) -> Result<(), CommandError> {
     let protocol = Algorithm::of(genesis);
-    if protocol.protocol().rejoins() {
+    if protocol.engine().rejoins() {
         return Ok(());
     }
     let key = SecretKey::read_pem(&options.key)?.public();

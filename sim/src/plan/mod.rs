@@ -137,7 +137,7 @@ impl Options {
     /// The options that fix nothing but the algorithm.
     #[must_use]
     pub fn of(algorithm: Algorithm) -> Self {
-        Self { protocol: algorithm.protocol(), relative: algorithm.relative(), ..Self::default() }
+        Self { protocol: algorithm.engine(), relative: algorithm.relative(), ..Self::default() }
     }
 
     /// Returns the command-line arguments that ask for the protocol or its relative.

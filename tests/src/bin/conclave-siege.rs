@@ -171,7 +171,7 @@ fn run(command: &Command, order: &Order) -> Result<Report, String> {
             | Command::Network { .. }
             | Command::Members
     );
-    if order.protocol.protocol() == Protocol::Raft && !any_protocol {
+    if order.protocol.engine() == Protocol::Raft && !any_protocol {
         return Err("this attack needs four replicas of pbft or tendermint".to_owned());
     }
     Ok(match command {

@@ -36,11 +36,8 @@ pub enum Station {
 pub fn liar(order: &Order, attack: Attack, station: Station) -> Report {
     let cluster = Cluster::start_with(&order.setup(0));
     let mut siege = Siege::begin("traitor", order, cluster);
-    let role = if order.protocol.protocol().rotates() {
-        "Validator".into()
-    } else {
-        format!("{station:?}")
-    };
+    let role =
+        if order.protocol.engine().rotates() { "Validator".into() } else { format!("{station:?}") };
     siege.note(format!("attack        {}, as {role}", attack.name()));
     let signal = siege.cluster.scratch("signal");
     let primary = siege.cluster.primary();
@@ -54,7 +51,7 @@ pub fn liar(order: &Order, attack: Attack, station: Station) -> Report {
     siege.cluster.nodes[traitor].start_as_sleeping_traitor(attack, &signal);
     siege.cluster.wait_ready();
     match station {
-        Station::Primary if !order.protocol.protocol().rotates() => {
+        Station::Primary if !order.protocol.engine().rotates() => {
             as_primary(&mut siege, &signal, traitor)
         }
         Station::Primary | Station::Backup => as_backup(&mut siege, &signal),

@@ -348,7 +348,7 @@ impl Siege {
             return;
         };
         assert!(
-            !self.order.protocol.protocol().rotates(),
+            !self.order.protocol.engine().rotates(),
             "no round leaves a replica behind: {reason}"
         );
         let behind = nodes().filter(|node| node.ready().is_err()).count();

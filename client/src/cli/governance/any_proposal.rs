@@ -30,6 +30,16 @@ impl<'a> AnyProposal<'a> {
         self.in_words().id
     }
 
+    /// The votes with which it passes. A deployment needs more than the `quorum`.
+    pub(in crate::cli) fn votes_needed(self, overview: &Overview, quorum: usize) -> usize {
+        match self {
+            Self::Released(proposal) => {
+                overview.governance.votes_needed(proposal, &overview.configuration.members, quorum)
+            }
+            Self::Extended(_) => quorum,
+        }
+    }
+
     /// The same proposal, with its motion as the end of "The proposal is to …".
     pub(in crate::cli) fn in_words(self) -> Proposal<String> {
         fn of(proposal: &Proposal<impl ToString>) -> Proposal<String> {

@@ -85,14 +85,15 @@ pub(in crate::cli) fn open(
     let released = if let AnyProposal::Released(it) = proposal { Some(it) } else { None };
     let next = released.and_then(|it| checks::next_voters(overview, &it.motion));
     let next = genesis.faults().of(next.map_or(voters.len(), |next| next.len()));
-    let (proposal, quorum) = (proposal.in_words(), sizes(genesis, overview).quorum());
+    let quorum = proposal.votes_needed(overview, sizes(genesis, overview).quorum());
+    let proposal = proposal.in_words();
     OpenProposal {
         id: proposal.id,
         proposed_by: those(&|id| state.owner_of(id) == Some(proposal.proposer)),
         has_evidence: released.is_some_and(|it| it.has_evidence && it.motion.module().is_none()),
         next_n: next.n(),
         next_f: next.f(),
-        quorum: released.map_or(quorum, |it| state.votes_needed(it, voters, quorum)),
+        quorum,
         voted: those(&|id| state.has_voted(&proposal, id)),
         not_voted: those(&|id| !state.has_voted(&proposal, id)),
         expires: date(proposal.expires),

@@ -161,9 +161,8 @@ impl Survey {
     /// The things that wait for somebody. Only an owner notice may be harmful, since a thief may have sent it.
     pub(crate) fn findings(&self) -> Vec<Finding> {
         let mut findings = Vec::from_iter(self.switch());
-        let Some(Overview { governance, configuration, .. }) = &self.overview else {
-            return findings;
-        };
+        let Some(overview) = &self.overview else { return findings };
+        let Overview { governance, configuration, .. } = overview;
         for (replica, ownership) in &governance.ownerships {
             findings.extend(ownership.waiting.as_ref().map(|waiting| Finding {
                 severity: Severity::Impaired,
@@ -179,13 +178,10 @@ impl Survey {
                 ),
             }));
         }
-        for proposal in &Vec::from_iter(self.proposals()) {
+        for proposal in AnyProposal::all(overview, &self.extended_proposals) {
+            let needed = proposal.votes_needed(overview, self.sizes.quorum());
+            let proposal = &proposal.in_words();
             let id = &proposal.id.to_string()[..ID_DIGITS];
-            // A deployment needs more than a quorum.
-            let (listed, quorum) =
-                (governance.proposals.iter().find(|it| it.id == proposal.id), self.sizes.quorum());
-            let needed = listed
-                .map_or(quorum, |it| governance.votes_needed(it, &configuration.members, quorum));
             let problem = format!(
                 "Proposal {id} to {} has {} of {} required votes, and expires on {}; not voted: {}.",
                 proposal.motion,
@@ -317,7 +313,7 @@ mod tests {
     use conclave_consensus::common::quorum::Faults;
     use conclave_consensus::common::types::{Epoch, Timestamp};
     use conclave_consensus::execution::governance::{
-        Governance, Motion, Ownership, Pending, Step, WaitingOwner,
+        Deploy, Governance, Motion, Ownership, Pending, Step, WaitingOwner,
     };
     use conclave_crypto::digest::Digest;
     use conclave_crypto::keys::SecretKey;
@@ -390,5 +386,15 @@ mod tests {
         assert!(text.contains("to remove replica 3 has 1 of 3 required votes"), "{text}");
         assert!(text.contains("not voted: acme (0), acme (2), acme (3)."), "{text}");
         assert_eq!(survey.json()["learners"][0]["role"], "observer");
+
+        let deploy = Deploy {
+            application: "bank".into(),
+            version: 1,
+            prefix: "bank/".into(),
+            setup: "{}".into(),
+            without: Vec::new(),
+        };
+        survey.overview.as_mut().unwrap().governance.proposals[0].motion = Motion::Deploy(deploy);
+        assert!(survey.text().contains("has 1 of 4 required votes"), "{}", survey.text());
     }
 }

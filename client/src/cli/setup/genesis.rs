@@ -55,7 +55,7 @@ impl GenesisCommand {
         let Action::Assemble(Assemble { files, name, protocol, limit, out, homes }) = self.action;
         let options = AssembleOptions {
             name,
-            protocol: protocol.protocol(),
+            protocol: protocol.engine(),
             limits: limits(&limit, files.len())?,
             files,
         };

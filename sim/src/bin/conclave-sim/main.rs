@@ -219,7 +219,7 @@ impl Setting {
         let Self { calm, hasty, changes, wish, pruning, coordination, .. } = *self;
         let story = self.story.unwrap_or_default();
         Options {
-            protocol: self.protocol.protocol(),
+            protocol: self.protocol.engine(),
             relative: self.protocol.relative(),
             replicas,
             attackers,
@@ -332,7 +332,7 @@ fn main() -> ExitCode {
         Command::Mutants { only, protocol, part, seeds, jobs, unaided } => {
             let is_asked = |it: &&Mistake| {
                 protocol.is_none_or(|of| {
-                    (it.shapes[0].protocol, it.shapes[0].relative) == (of.protocol(), of.relative())
+                    (it.shapes[0].protocol, it.shapes[0].relative) == (of.engine(), of.relative())
                 })
             };
             let all: Vec<&'static Mistake> = match only {
@@ -610,7 +610,7 @@ fn report(found: &Found, order: &Hunt, setting: &Setting) -> ExitCode {
     );
     print_line!("traces {:032x}", found.traces);
     let mut missing = found.coverage.missing();
-    missing.retain(|mark| mark.protocol() == setting.protocol.protocol());
+    missing.retain(|mark| mark.protocol() == setting.protocol.engine());
     missing.retain(|mark| setting.protocol.relative().is_some() || !mark.is_of_relatives());
     print_line!("{} marks reached, {} never", found.coverage.reached().len(), missing.len());
     for mark in missing {

@@ -48,7 +48,7 @@ pub(super) fn replicas(protocol: Algorithm, faults: usize) -> usize {
 /// The clusters in which a decision is measured, each as its side and size. A size that a protocol does not allow is left out.
 pub(super) fn sizes(protocols: &[Algorithm]) -> Vec<(usize, usize)> {
     let all = SIZES.into_iter().flat_map(|size| (0..protocols.len()).map(move |side| (side, size)));
-    all.filter(|(side, size)| protocols[*side].protocol().replicas().contains(size)).collect()
+    all.filter(|(side, size)| protocols[*side].engine().replicas().contains(size)).collect()
 }
 
 /// The numbers of clients that are measured one after the other: always 1 and `clients`, and for a page with plots also

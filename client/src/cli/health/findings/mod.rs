@@ -225,7 +225,7 @@ impl<'a> Cluster<'a> {
 
     /// Whether the replicas propose in turn.
     pub(crate) fn rotates(&self) -> bool {
-        self.protocol.protocol().rotates()
+        self.protocol.engine().rotates()
     }
 
     fn connectivity(&self) -> Connectivity<'a> {

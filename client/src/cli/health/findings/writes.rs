@@ -211,6 +211,15 @@ mod tests {
     }
 
     #[test]
+    fn the_connections_of_a_lone_candidate_do_not_show_that_others_take_writes() {
+        let mut rows = cluster(3, 0, |_, _| false);
+        (rows[0], rows[1]) = (row(0, None), row(1, None));
+        said(&mut rows[2]).engine.role = "candidate".into();
+        let (_, text) = told(Algorithm::Raft, &rows);
+        assert!(!text.contains("probably takes"), "{text}");
+    }
+
+    #[test]
     fn a_client_that_reaches_too_few_replicas_does_not_blame_the_cluster() {
         let mut rows = cluster(3, 0, |_, _| false);
         (rows[0], rows[1]) = (row(0, None), row(1, None));

@@ -11,6 +11,7 @@ use super::super::message::Position;
 use super::message::{Message, Relative, Succession};
 use super::pulling::Pull;
 use crate::agreement::engine::{After, Effect, To};
+use crate::common::quorum::Faults;
 use crate::common::types::{ReplicaId, Term};
 use conclave_crypto::{mistake, reached};
 use std::collections::BTreeMap;
@@ -287,7 +288,7 @@ impl<'a> Takeover<'a> {
         };
         let promises = &self.state.candidacy.promises;
         let ends = || voters.iter().filter_map(|voter| Some((*promises.get(&voter.id)?, voter.id)));
-        let others_needed = voters.len() / 2;
+        let others_needed = Faults::Crash.of(voters.len()).quorum() - 1;
         let is_covered = |last| last <= own || mistake!("takeover-leads-before-it-pulls");
         if ends().filter(|(last, _)| is_covered(*last)).count() >= others_needed {
             self.raft.lead();
