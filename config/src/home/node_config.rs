@@ -11,7 +11,7 @@
 //! http_address = "127.0.0.1:27102"    # optional: without it there is no HTTP
 //! keep_hours = 720                    # optional: without it no block is pruned
 //! snapshot_after_mb = 256             # optional
-//! independent = true                  # optional: see the module `independence`
+//! independent = true                  # optional
 //!
 //! [addresses]                         # optional: where other replicas are now, by id, if not where the genesis says
 //! 2 = "node2.example.org:27100"
@@ -23,6 +23,7 @@
 //! [memory]                            # optional
 //! block_cache_mb = 32
 //! write_buffer_mb = 96
+//! trie_cache_mb = 384
 //! ```
 
 mod environment;
@@ -47,9 +48,6 @@ use std::time::Duration;
 
 /// The name of the file in a node's home.
 pub const FILE_NAME: &str = file_names::NODE;
-
-/// The variable that overrides `independent`.
-pub(super) const INDEPENDENT_VARIABLE: &str = "CONCLAVE_NODE_INDEPENDENT";
 
 /// The format of log lines.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -144,11 +142,48 @@ impl NodeConfig {
     /// # Errors
     /// When the content is invalid.
     pub fn parse(path: &Path, text: &str) -> Result<Self, ConfigError> {
-        Self::parse_all(path, text).map(|(config, _)| config)
+        NodeSettings::parse(path, text).map(|settings| settings.config)
     }
 
-    /// As [`Self::parse`], with the value of `independent`.
-    pub(super) fn parse_all(path: &Path, text: &str) -> Result<(Self, bool), ConfigError> {
+    /// The blocks that the replica keeps; `None` if it keeps all.
+    #[must_use]
+    pub fn retention(&self) -> Option<Retention> {
+        let keep_ms = u64::try_from(self.keep?.as_millis()).unwrap_or(u64::MAX);
+        Some(Retention { keep_ms, snapshot_after_bytes: self.snapshot_after_mb << 20 })
+    }
+}
+
+/// All settings of a node's file, also those for which the released [`NodeConfig`] has no field.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct NodeSettings {
+    /// The settings that release 0.5 has too.
+    pub config: NodeConfig,
+    /// Whether the replica relies on no quorum for signatures and state.
+    pub independent: bool,
+    /// The most of the state trie that is kept in memory. Units: MiB.
+    pub trie_cache_mb: u64,
+}
+
+impl NodeSettings {
+    /// Default of `trie_cache_mb`.
+    pub const TRIE_CACHE_MB: u64 = 384;
+
+    /// As [`NodeConfig::load`]. A home without a file has the defaults, since a program may have made its [`NodeHome`] itself.
+    ///
+    /// # Errors
+    /// When the file cannot be read, or a value is invalid.
+    pub fn of_home(home: &Path) -> Result<Self, ConfigError> {
+        let path = home.join(FILE_NAME);
+        let text = if path.exists() { document::read(&path)? } else { "replica = 0".to_owned() };
+        Self::parse(&path, &text)?.with_variables(home, |name| std::env::var_os(name))
+    }
+
+    /// As [`NodeConfig::parse`].
+    ///
+    /// # Errors
+    /// When the content is invalid.
+    pub fn parse(path: &Path, text: &str) -> Result<Self, ConfigError> {
         let source = Source::new(path, text);
         let table = source.parse()?;
         let keys = [
@@ -171,7 +206,7 @@ impl NodeConfig {
         let replica = file.integer("replica", 0..=REPLICAS_MAX as u64 - 1)?;
         let keep_hours = file.optional_number("keep_hours", 0..=1_000_000)?;
         let snapshot_after_mb = file.optional_integer("snapshot_after_mb", 0..=1 << 20)?;
-        let mut config = Self {
+        let mut config = NodeConfig {
             replica: ReplicaId(u16::try_from(replica).expect("at most REPLICAS_MAX replicas")),
             genesis: file.path("genesis", "../genesis.toml")?,
             cluster: cluster(&file)?,
@@ -182,11 +217,11 @@ impl NodeConfig {
             http_address: socket(&file, "http_address")?,
             addresses: addresses(&file)?,
             log_format: LogFormat::default(),
-            log_filter: Self::LOG_FILTER.to_owned(),
-            block_cache_mb: Self::BLOCK_CACHE_MB,
-            write_buffer_mb: Self::WRITE_BUFFER_MB,
+            log_filter: NodeConfig::LOG_FILTER.to_owned(),
+            block_cache_mb: NodeConfig::BLOCK_CACHE_MB,
+            write_buffer_mb: NodeConfig::WRITE_BUFFER_MB,
             keep: keep_hours.map(|hours| Duration::from_secs(3600).mul_f64(hours)),
-            snapshot_after_mb: snapshot_after_mb.unwrap_or(Self::SNAPSHOT_AFTER_MB),
+            snapshot_after_mb: snapshot_after_mb.unwrap_or(NodeConfig::SNAPSHOT_AFTER_MB),
         };
         if let Some(log) = file.optional_section("log", "[log]", &["format", "filter"])? {
             if let Some(name) = log.optional_string("format", "\"auto\", \"text\" or \"json\"")? {
@@ -198,21 +233,18 @@ impl NodeConfig {
                 config.log_filter = filter.to_owned();
             }
         }
-        let keys = ["block_cache_mb", "write_buffer_mb"];
+        let mut trie_cache_mb = Self::TRIE_CACHE_MB;
+        let keys = ["block_cache_mb", "write_buffer_mb", "trie_cache_mb"];
         if let Some(memory) = file.optional_section("memory", "[memory]", &keys)? {
             let cache = memory.optional_integer("block_cache_mb", 8..=1 << 20)?;
             config.block_cache_mb = cache.unwrap_or(config.block_cache_mb);
             let buffer = memory.optional_integer("write_buffer_mb", 32..=1 << 20)?;
             config.write_buffer_mb = buffer.unwrap_or(config.write_buffer_mb);
+            let trie = memory.optional_integer("trie_cache_mb", 0..=1 << 20)?;
+            trie_cache_mb = trie.unwrap_or(trie_cache_mb);
         }
-        Ok((config, file.optional_boolean("independent")?.unwrap_or(false)))
-    }
-
-    /// The blocks that the replica keeps; `None` if it keeps all.
-    #[must_use]
-    pub fn retention(&self) -> Option<Retention> {
-        let keep_ms = u64::try_from(self.keep?.as_millis()).unwrap_or(u64::MAX);
-        Some(Retention { keep_ms, snapshot_after_bytes: self.snapshot_after_mb << 20 })
+        let independent = file.optional_boolean("independent")?.unwrap_or(false);
+        Ok(Self { config, independent, trie_cache_mb })
     }
 }
 

@@ -29,8 +29,8 @@ use crate::storage::{RocksStorage, SharedResources};
 use conclave_config::Addresses;
 use conclave_config::ConfigError;
 use conclave_config::Protocol;
-use conclave_config::home::independence;
 use conclave_config::home::node_config::NodeHome;
+use conclave_config::home::node_config::NodeSettings;
 use conclave_consensus::agreement::engine::{Effect, Engine, JournalKey, Record};
 use conclave_consensus::common::membership::{Genesis, Member};
 use conclave_consensus::common::message::LedgerTip;
@@ -182,12 +182,12 @@ pub(crate) fn run_following<E: Engine + 'static>(
     shutdown: &Shutdown,
     start: EngineStart<E>,
 ) -> Result<(), NodeError> {
-    let is_independent = independence::of_home(&directory)?;
-    if is_independent && !home.genesis.faults().replicas_may_lie() {
+    let settings = NodeSettings::of_home(&directory)?;
+    if settings.independent && !home.genesis.faults().replicas_may_lie() {
         let why = "`independent` needs replicas that sign their votes, and this cluster's trust each other; remove the setting";
         return Err(ConfigError::Option(why.to_owned()).into());
     }
-    let mut node = Node { is_independent, ..Node::new(directory, home) };
+    let mut node = Node::new(directory, home, &settings);
     let mut rolled_back = None;
     let mut ports = node.bind()?;
     node.finish_rotation();
@@ -236,6 +236,7 @@ struct Node {
     /// The blocks that the ledger keeps; `None` if it keeps all.
     retention: Option<Retention>,
     is_independent: bool,
+    trie_cache_bytes: usize,
     listen: SocketAddr,
     client_listen: SocketAddr,
     /// The same two addresses as far as `node.toml` gives them.
@@ -253,7 +254,7 @@ struct Node {
 }
 
 impl Node {
-    fn new(directory: PathBuf, home: NodeHome) -> Self {
+    fn new(directory: PathBuf, home: NodeHome, settings: &NodeSettings) -> Self {
         Self {
             id: home.member.id,
             home: directory,
@@ -270,7 +271,8 @@ impl Node {
                 home.config.write_buffer_mb,
             ),
             retention: home.config.retention(),
-            is_independent: false,
+            is_independent: settings.independent,
+            trie_cache_bytes: usize::try_from(settings.trie_cache_mb << 20).unwrap_or(usize::MAX),
             listen: home.listen_address,
             client_listen: home.client_listen_address,
             given_listen: (home.config.listen_address, home.config.client_listen_address),
@@ -304,7 +306,8 @@ impl Node {
         ledger.watch(self.metrics.ledger_disk.clone());
         let ledger = Arc::new(ledger);
         let mut executor =
-            machine::executor(ledger.clone(), &self.genesis, self.id, self.key.clone())?;
+            machine::executor(ledger.clone(), &self.genesis, self.id, self.key.clone())?
+                .with_trie_cache(self.trie_cache_bytes);
         let instances: Vec<_> = journal.instance().into_iter().chain([ledger.clone()]).collect();
         self.store_consent(&mut executor, &instances)?;
         // Without a consent the operator may go back to the first release, which reads no stamps. It has no Raft.

@@ -34,6 +34,7 @@
 mod cause;
 mod disk;
 mod families;
+mod known_keys;
 mod layered;
 mod lengths;
 mod logging;
@@ -66,6 +67,7 @@ use conclave_consensus::execution::storage::{
 use conclave_crypto::PublicKey;
 use conclave_crypto::cpu_time::Purpose;
 use families::{Database, Families, Handle, existing_handle, facts_handle, table_handle};
+use known_keys::KnownKeys;
 use logging::Logging;
 use parking_lot::{Mutex, RwLock};
 use reclaiming::Reclaimer;
@@ -170,6 +172,8 @@ pub struct RocksStorage {
     disk: LedgerDisk,
     /// Small writes that wait. `None` in the journal, which keeps its own, and where nothing is written.
     behind: Option<RwLock<WriteBuffer>>,
+    /// `None` where `behind` is.
+    known_keys: Option<KnownKeys>,
     logging: Logging,
     /// Held by a flush and by the creation of a table, so that no flush leaves out a new table.
     tables: Mutex<()>,
@@ -203,6 +207,7 @@ impl RocksStorage {
     ) -> Self {
         let behind = (writable && kind == Kind::Ledger).then(RwLock::default);
         let (db, broken) = (Arc::new(db), OnceLock::new());
+        let known_keys = behind.is_some().then(|| KnownKeys::of(&db));
         let opened = Instant::now();
         let disk = LedgerDisk::default();
         let reclaimer = OnceLock::new();
@@ -216,6 +221,7 @@ impl RocksStorage {
             journal_number: OnceLock::new(),
             disk,
             behind,
+            known_keys,
             logging: Logging::default(),
             tables: Mutex::default(),
             broken,
@@ -523,14 +529,9 @@ pub struct Usage {
 
 impl TableReader for RocksStorage {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
-        let _time = Purpose::Storage.begin();
-        if let Some(behind) = &self.behind
-            && let Some(value) = behind.read().get(table, key)
-        {
-            return Ok(value.clone());
-        }
-        let Some(handle) = existing_handle(&self.db, table)? else { return Ok(None) };
-        self.db.get_cf(&handle, key).map_err(|e| self.failed("read", &e))
+        let mut found = None;
+        self.inspect(table, key, &mut |value| found = Some(value.to_vec()))?;
+        Ok(found)
     }
 
     fn inspect(
@@ -540,6 +541,10 @@ impl TableReader for RocksStorage {
         look: &mut dyn FnMut(&[u8]),
     ) -> Result<(), StorageError> {
         let _time = Purpose::Storage.begin();
+        let known_keys = self.known_keys.as_ref().filter(|_| table == Table::Store);
+        if known_keys.is_some_and(|known| known.lacks(key)) {
+            return Ok(());
+        }
         if let Some(behind) = &self.behind
             && let Some(value) = behind.read().get(table, key)
         {
@@ -547,8 +552,10 @@ impl TableReader for RocksStorage {
             return Ok(());
         }
         let Some(handle) = existing_handle(&self.db, table)? else { return Ok(()) };
-        let value = self.db.get_pinned_cf(&handle, key).map_err(|e| self.failed("read", &e))?;
-        value.as_deref().into_iter().for_each(look);
+        match self.db.get_pinned_cf(&handle, key).map_err(|e| self.failed("read", &e))? {
+            Some(value) => look(&value),
+            None => known_keys.into_iter().for_each(KnownKeys::count_miss),
+        }
         Ok(())
     }
 
@@ -610,6 +617,7 @@ impl Storage for RocksStorage {
 
     fn write(&self, batch: WriteBatch, durability: Durability) -> Result<(), StorageError> {
         self.create_tables(&batch)?;
+        self.known_keys.iter().for_each(|known| known.add(&batch));
         if let Some(behind) = &self.behind
             && WriteBuffer::takes(&batch, durability)
         {

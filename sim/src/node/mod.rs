@@ -550,7 +550,9 @@ impl<E: Simulated> Node<E> {
         let genesis = &fabric.genesis;
         let mut executor = Executor::open(ledger, KeyValueStore, genesis, id, Arc::clone(&key))
             .map_err(|_| Ended::Disk("the ledger does not open".to_owned()))?
-            .with_applications(fabric.program(self.id));
+            .with_applications(fabric.program(self.id))
+            // Some replicas have room for all of the trie, some for a part, and some for no page.
+            .with_trie_cache([usize::MAX, 4 << 10, 0][usize::from(id.0) % 3]);
         if let Some(consent) = &self.home.consent {
             executor
                 .store_consent(consent.clone())

@@ -3,8 +3,7 @@
 use super::{page, rows, sections};
 use conclave_config::genesis;
 use conclave_config::home::client_config::ClientConfig;
-use conclave_config::home::independence;
-use conclave_config::home::node_config::NodeConfig;
+use conclave_config::home::node_config::NodeSettings;
 use conclave_crypto::SecretKey;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -37,17 +36,14 @@ fn the_page_describes_every_key_of_the_genesis() {
 
 #[test]
 fn the_page_describes_every_key_of_a_node() {
-    check("node.toml", &[("replica", "0")], parse_node);
-}
-
-fn parse_node(path: &Path, text: &str) -> Result<(NodeConfig, bool), conclave_config::ConfigError> {
-    Ok((NodeConfig::parse(path, text)?, independence::parse(path, text)?))
+    check("node.toml", &[("replica", "0")], NodeSettings::parse);
 }
 
 #[test]
 fn every_key_of_a_node_has_a_variable_with_the_same_effect() {
     let least = Values::from([("replica".to_owned(), "0".to_owned())]);
-    let parse = |values: &Values| parse_node(Path::new("home/node.toml"), &toml(values)).unwrap();
+    let parse =
+        |values: &Values| NodeSettings::parse(Path::new("home/node.toml"), &toml(values)).unwrap();
     let page = page("reference/configuration.md");
     let (_, text) = sections(&page).find(|(heading, _)| *heading == "node.toml").unwrap();
     for row in rows(text) {
@@ -65,9 +61,8 @@ fn every_key_of_a_node_has_a_variable_with_the_same_effect() {
         let environment = |asked: &str| Some(if asked == name { &variable } else { "" }.into());
         let mut values = least.clone();
         values.insert(key.to_owned(), in_file);
-        let overridden = parse(&least).0.with_variables(Path::new("home"), environment).unwrap();
-        let is_independent = independence::of_variables(environment).unwrap().unwrap_or_default();
-        assert_eq!((overridden, is_independent), parse(&values), "{name}");
+        let overridden = parse(&least).with_variables(Path::new("home"), environment).unwrap();
+        assert_eq!(overridden, parse(&values), "{name}");
     }
 }
 

@@ -17,6 +17,7 @@ use crate::execution::registry::Registry;
 use crate::execution::sessions::SessionTable;
 use crate::execution::staging::Swap;
 use crate::execution::state_machine::StateMachine;
+use crate::execution::state_trie::NodeCache;
 use crate::execution::storage::{Durability, Storage, StorageError, Table, WriteBatch};
 use conclave_application::Applications;
 use conclave_crypto::digest::Digest;
@@ -116,6 +117,14 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
             executor.set_aside(&certificate)?;
         }
         Ok(executor)
+    }
+
+    /// The same executor, which keeps up to so many bytes of the state trie in memory. Without this it keeps only the
+    /// inner nodes near the top.
+    #[must_use]
+    pub fn with_trie_cache(self, bytes: usize) -> Self {
+        *self.trie.lock() = NodeCache::new(bytes);
+        self
     }
 }
 

@@ -11,7 +11,7 @@ use crate::agreement::engine::{Checkpointed, NextEpoch};
 use crate::common::message::Checkpoint;
 use crate::common::types::{Epoch, Sequence};
 use crate::common::wire::{self, WireError};
-use crate::execution::state_trie::{self, DirtyLeaf, InnerCache};
+use crate::execution::state_trie::{self, DirtyLeaf, NodeCache};
 use crate::execution::storage::{Durability, Snapshot, Storage, StorageError, Table, WriteBatch};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::{mistake, simulation};
@@ -39,7 +39,7 @@ const ROWS_PER_WRITE: usize = if cfg!(test) {
 };
 
 /// The lock that a checkpoint job or the executor holds while it changes the trie, and the nodes cached between jobs.
-pub(crate) type TrieLock = Arc<Mutex<InnerCache>>;
+pub(crate) type TrieLock = Arc<Mutex<NodeCache>>;
 
 /// A checkpoint to which the trie is not updated yet.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -159,7 +159,7 @@ fn checkpoint_durability() -> Durability {
 /// When the storage fails.
 pub(crate) fn fold<S: Storage>(
     storage: &S,
-    cache: &mut InnerCache,
+    cache: &mut NodeCache,
     interval_start: Sequence,
 ) -> Result<(Digest, WriteBatch), StorageError> {
     let (mut from, to) = dirty_range(interval_start);

@@ -1,52 +1,127 @@
-//! The inner nodes near the top of the trie, kept in memory. A large update passes nearly all of them.
+//! Stored nodes of the trie, kept in memory. Paths are hashes, so every changed row lies in another page, and reading that
+//! page from the storage costs more than all the hashing.
 
-use super::{Child, Inner, Position};
+use super::Position;
+use super::node::{has_child, is_inner};
 use conclave_crypto::digest::Digest;
-use std::collections::BTreeMap;
 
-/// Nodes down to this depth are kept: at most 69,904 of them, some 60 MiB. In a state of up to ten million rows those are
-/// nearly all inner nodes.
+/// Inner nodes down to this depth are kept whatever the budget, since a large update passes nearly all of them. They are at most
+/// 69,905, and take 75 MiB.
 const DEPTH_KEPT: usize = 4;
 
-/// Inner nodes that earlier updates wrote.
+/// Copies of the nodes that earlier updates passed.
 ///
-/// A node is returned only if it has the hash that its parent names. So the cache needs no notice of a failed write, a
-/// state transfer or any other change of the stored trie.
+/// They all belong to the trie with one root, and an update that finds another root begins with none. So the cache needs no
+/// notice of a failed write, a state transfer or any other change of the stored trie.
+///
+/// All pages are equally likely to be needed next, so none is evicted for another: a node is kept if there is room.
 #[derive(Default)]
-pub(crate) struct InnerCache(BTreeMap<(usize, u16), (Child, Box<Inner>)>);
+pub(crate) struct NodeCache {
+    /// `None` during an update, which may fail.
+    root: Option<Digest>,
+    top: Slot,
+    bytes: usize,
+    bytes_max: usize,
+}
 
-impl InnerCache {
-    /// The first node on the way from the top node to a path that has to be read from the storage, if there is one.
-    pub(super) fn first_missing(&self, top: &Inner, path: &Digest) -> Option<Position> {
-        let (mut inner, mut position) = (top, Position::default());
-        // Ends below the deepest level that is kept.
-        loop {
+/// The place of one node. Slots have the shape of the trie, so they need no keys.
+#[derive(Default)]
+struct Slot {
+    node: Option<Box<[u8]>>,
+    below: Option<Box<Below>>,
+}
+
+type Below = [Slot; 16];
+
+impl NodeCache {
+    /// An empty cache with this budget.
+    pub(crate) fn new(bytes_max: usize) -> Self {
+        Self { bytes_max, ..Self::default() }
+    }
+
+    /// Begins an update of the trie with this root.
+    pub(super) fn begin(&mut self, root: Digest) {
+        if self.root.take() != Some(root) {
+            *self = Self::new(self.bytes_max);
+        }
+    }
+
+    /// Ends an update that has told every change to [`Self::keep`] or [`Self::forget`].
+    pub(super) fn end(&mut self, root: Digest) {
+        self.root = Some(root);
+    }
+
+    pub(super) fn get(&self, position: &Position) -> Option<&[u8]> {
+        let mut nibbles = position.nibbles().iter();
+        nibbles.try_fold(&self.top, |slot, nibble| slot.child(*nibble))?.node.as_deref()
+    }
+
+    /// The first node below the top on the way to a path that has to be read from the storage, if there is one.
+    pub(super) fn first_missing(&self, top: &[u8], path: &Digest) -> Option<Position> {
+        let (mut node, mut slot, mut position) = (top, &self.top, Position::default());
+        // Ends at a page at the latest.
+        while is_inner(node) && has_child(node, position.next_nibble(path)) {
             let nibble = position.next_nibble(path);
-            let expected = inner.children[usize::from(nibble)]?;
             position = position.child(nibble);
-            match key(&position).and_then(|key| self.0.get(&key)) {
-                Some((summary, child)) if *summary == expected => inner = child,
-                Some(_) | None => return Some(position),
+            match slot.child(nibble) {
+                Some(child @ Slot { node: Some(bytes), .. }) => (node, slot) = (bytes, child),
+                Some(Slot { node: None, .. }) | None => return Some(position),
             }
         }
+        None
     }
 
-    /// Removes the node at a position, and returns it if it is the expected one.
-    pub(super) fn take(&mut self, position: &Position, expected: Child) -> Option<Box<Inner>> {
-        let (summary, inner) = self.0.remove(&key(position)?)?;
-        (summary == expected).then_some(inner)
-    }
-
-    /// Keeps a node with its summary, unless it lies too deep.
-    pub(super) fn keep(&mut self, position: &Position, summary: Child, inner: Box<Inner>) {
-        if let Some(key) = key(position) {
-            self.0.insert(key, (summary, inner));
+    /// Replaces the node at a position, or only removes the old one if there is no room.
+    pub(super) fn keep(&mut self, position: &Position, node: &[u8]) {
+        if let Some(slot) = self.top.find(position) {
+            let below = if is_inner(node) { None } else { slot.below.take() };
+            self.bytes -= Slot { node: slot.node.take(), below }.bytes();
         }
+        let is_near_the_top = is_inner(node) && position.depth() <= DEPTH_KEPT;
+        if !is_near_the_top && self.bytes + allocated(node) > self.bytes_max {
+            return;
+        }
+        let mut slot = &mut self.top;
+        for nibble in position.nibbles() {
+            self.bytes += if slot.below.is_none() { size_of::<Below>() } else { 0 };
+            slot = &mut slot.below.get_or_insert_default()[usize::from(*nibble)];
+        }
+        self.bytes += allocated(node);
+        slot.node = Some(node.into());
+    }
+
+    /// Removes the node at a position, and all below it.
+    pub(super) fn forget(&mut self, position: &Position) {
+        self.bytes -= self.top.find(position).map_or(0, |slot| std::mem::take(slot).bytes());
+    }
+
+    /// The memory that it takes, counted anew.
+    #[cfg(test)]
+    pub(super) fn bytes(&self) -> usize {
+        assert_eq!(self.bytes, self.top.bytes());
+        self.bytes
     }
 }
 
-/// The depth of a position and its nibbles as one number, if nodes at that depth are kept.
-fn key(position: &Position) -> Option<(usize, u16)> {
-    let packed = || position.nibbles().iter().fold(0, |all, nibble| all << 4 | u16::from(*nibble));
-    (1..=DEPTH_KEPT).contains(&position.depth()).then(|| (position.depth(), packed()))
+impl Slot {
+    fn child(&self, nibble: u8) -> Option<&Self> {
+        Some(&self.below.as_ref()?[usize::from(nibble)])
+    }
+
+    fn find(&mut self, position: &Position) -> Option<&mut Self> {
+        let mut nibbles = position.nibbles().iter();
+        nibbles.try_fold(self, |slot, nibble| Some(&mut slot.below.as_mut()?[usize::from(*nibble)]))
+    }
+
+    /// The memory of this node and all below it. Recursion: at most 64 deep.
+    fn bytes(&self) -> usize {
+        let below =
+            |slots: &Below| size_of::<Below>() + slots.iter().map(Self::bytes).sum::<usize>();
+        self.node.as_deref().map_or(0, allocated) + self.below.as_deref().map_or(0, below)
+    }
+}
+
+/// Allocators round a size up, by an eighth on average.
+fn allocated(node: &[u8]) -> usize {
+    node.len() + node.len() / 8
 }

@@ -42,7 +42,7 @@ mod rebuild;
 mod tests;
 mod update;
 
-pub(crate) use cache::InnerCache;
+pub(crate) use cache::NodeCache;
 pub use node::{Child, Inner, Leaf, Node, NodeError, PAGE_LEAVES_MAX, Position};
 pub use proof::{ProofError, TrieProof, prove};
 pub use rebuild::{differences, first_difference, root_of_tables};

@@ -246,6 +246,16 @@ pub(super) fn page_summary<'a>(
     Child { count, hash: hasher.finish() }
 }
 
+/// Whether the stored form of a node is that of an inner node.
+pub(super) fn is_inner(node: &[u8]) -> bool {
+    node[0] == INNER
+}
+
+/// Whether an inner node, in its stored form, has a child at this nibble.
+pub(super) fn has_child(inner: &[u8], nibble: u8) -> bool {
+    u16::from_le_bytes([inner[1], inner[2]]) & 1 << nibble != 0
+}
+
 fn encode_inner(inner: &Inner) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(3 + 16 * 40);
     let present = (0..16).filter(|i| inner.children[*i].is_some()).fold(0u16, |m, i| m | 1 << i);

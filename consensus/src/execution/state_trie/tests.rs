@@ -84,13 +84,15 @@ proptest! {
             (prop::collection::vec(change(), 0..60), prop::bool::weighted(0.8)),
             0..12,
         ),
+        budget in prop_oneof![Just(0), 0..10_000_usize, Just(usize::MAX)],
     ) {
-        let (storage, mut cache) = (MemoryStorage::new(), InnerCache::default());
+        let (storage, mut cache) = (MemoryStorage::new(), NodeCache::new(budget));
         for (batch, is_written) in batches {
             let changes = || batch.iter().map(|(table, number, value)| dirty(*table, *number, value.as_deref()));
             let snapshot = storage.snapshot().unwrap();
             let found = update_cached(&*snapshot, &mut cache, changes()).unwrap();
             prop_assert_eq!(&found, &update(&*snapshot, changes()).unwrap());
+            prop_assert!(cache.bytes() <= budget.saturating_add(4_000));
             if is_written {
                 storage.write(found.1, Durability::Buffered).unwrap();
             }
@@ -260,7 +262,7 @@ fn a_missing_or_garbled_node_is_a_storage_error() {
 #[test]
 fn a_cached_node_is_not_used_once_the_stored_trie_has_changed_without_the_cache() {
     let (cached, plain) = (MemoryStorage::new(), MemoryStorage::new());
-    let mut cache = InnerCache::default();
+    let mut cache = NodeCache::new(usize::MAX);
     for round in 0..6u8 {
         let changes = || {
             (0..1_000).step_by(usize::from(round) + 1).map(move |number| {
@@ -280,16 +282,36 @@ fn a_cached_node_is_not_used_once_the_stored_trie_has_changed_without_the_cache(
 }
 
 #[test]
-fn an_update_reads_only_the_top_node_and_the_page_of_a_row_if_the_others_are_cached() {
-    let (storage, mut cache) = (CountingStorage::default(), InnerCache::default());
-    let rows = (0..5_000).map(|number| dirty(Table::Store, number, Some(b"old")));
-    let (_, batch) = update_cached(&storage, &mut cache, rows).unwrap();
-    storage.write(batch, Durability::Buffered).unwrap();
-    let reads = |cache: &mut InnerCache| {
+fn an_update_reads_the_top_node_and_what_the_cache_has_no_room_for() {
+    let reads = |budget, is_warm| {
+        let (storage, mut cache) = (CountingStorage::default(), NodeCache::new(budget));
+        let rows = (0..5_000).map(|number| dirty(Table::Store, number, Some(b"old")));
+        let (_, batch) = update_cached(&storage, &mut cache, rows).unwrap();
+        storage.write(batch, Durability::Buffered).unwrap();
         storage.copied.store(0, Relaxed);
+        let cache = if is_warm { &mut cache } else { &mut NodeCache::new(budget) };
         update_cached(&storage, cache, [dirty(Table::Store, 7, Some(b"new"))]).unwrap();
         storage.copied.load(Relaxed)
     };
-    assert_eq!(reads(&mut cache), 2);
-    assert!(reads(&mut InnerCache::default()) > 2);
+    assert_eq!([reads(usize::MAX, true), reads(0, true)], [1, 2]);
+    assert!(reads(usize::MAX, false) > 2);
+}
+
+#[test]
+fn the_cache_keeps_to_its_budget_and_is_empty_once_the_trie_is() {
+    const BUDGET: usize = 200_000;
+    let (storage, mut cache) = (MemoryStorage::new(), NodeCache::new(BUDGET));
+    let mut change = |numbers: std::ops::Range<u16>, value: Option<&[u8]>| {
+        let changes = || numbers.clone().map(|number| dirty(Table::Store, number, value));
+        let snapshot = storage.snapshot().unwrap();
+        let found = update_cached(&*snapshot, &mut cache, changes()).unwrap();
+        assert_eq!(found, update(&*snapshot, changes()).unwrap());
+        storage.write(found.1, Durability::Buffered).unwrap();
+        cache.bytes()
+    };
+    let steps = || (0..6_000).step_by(500).map(|from| from..from + 500);
+    let full = steps().map(|step| change(step, Some(b"value"))).last().unwrap();
+    // The 273 inner nodes near the top may exceed it.
+    assert!((BUDGET - 2_000..BUDGET + 273 * 1_200).contains(&full), "{full}");
+    assert_eq!(steps().map(|step| change(step, None)).last(), Some(0));
 }

@@ -1,7 +1,7 @@
 //! Applying changes: one pass down the changed paths and up again.
 
 use super::node::nibble_of;
-use super::{Child, DirtyLeaf, Inner, InnerCache, Leaf, Node, PAGE_LEAVES_MAX, Position};
+use super::{Child, DirtyLeaf, Inner, Leaf, Node, NodeCache, PAGE_LEAVES_MAX, Position};
 use super::{leaf_digest, load, load_child, root_digest};
 use crate::execution::storage::{Snapshot, StorageError, Table, WriteBatch};
 use conclave_crypto::digest::Digest;
@@ -18,13 +18,13 @@ pub fn update(
     reader: &dyn Snapshot,
     changes: impl IntoIterator<Item = (Digest, DirtyLeaf)>,
 ) -> Result<(Digest, WriteBatch), StorageError> {
-    update_cached(reader, &mut InnerCache::default(), changes)
+    update_cached(reader, &mut NodeCache::default(), changes)
 }
 
-/// As [`update`], but takes inner nodes from the cache where it can, and leaves those that it passed there.
+/// As [`update`], but takes nodes from the cache where it can, and leaves those that it passed there.
 pub(crate) fn update_cached(
     reader: &dyn Snapshot,
-    cache: &mut InnerCache,
+    cache: &mut NodeCache,
     changes: impl IntoIterator<Item = (Digest, DirtyLeaf)>,
 ) -> Result<(Digest, WriteBatch), StorageError> {
     let mut changes: Vec<Change> = changes.into_iter().map(Change::from).collect();
@@ -42,13 +42,16 @@ pub(crate) fn update_cached(
     let top = Position::default();
     let old = load(reader, &top)?;
     let before = old.as_ref().map(Node::summary);
-    if let Some(Node::Inner(inner)) = &old {
-        update.fetch(inner, &changes)?;
+    update.cache.begin(root_digest(before));
+    if let Some(top) = &old {
+        update.fetch(&top.encode(), &changes)?;
     }
     let new = update.apply(&top, old, &mut changes)?;
     let after = new.as_ref().map(Node::summary);
     update.write(&top, before, after.zip(new));
-    Ok((root_digest(after), update.batch))
+    let root = root_digest(after);
+    update.cache.end(root);
+    Ok((root, update.batch))
 }
 
 struct Change {
@@ -69,15 +72,15 @@ impl From<(Digest, DirtyLeaf)> for Change {
 
 struct Update<'a> {
     reader: &'a dyn Snapshot,
-    cache: &'a mut InnerCache,
+    cache: &'a mut NodeCache,
     /// Stored nodes that were read ahead, in the order in which the update reaches them.
     fetched: VecDeque<(Position, Vec<u8>)>,
     batch: WriteBatch,
 }
 
 impl Update<'_> {
-    /// Reads the nodes just below the cached ones in one go. In a large state these are the pages, one for each change.
-    fn fetch(&mut self, top: &Inner, changes: &[Change]) -> Result<(), StorageError> {
+    /// Reads the nodes just below the cached ones in one go.
+    fn fetch(&mut self, top: &[u8], changes: &[Change]) -> Result<(), StorageError> {
         let mut positions: Vec<Position> = changes
             .iter()
             .filter_map(|change| self.cache.first_missing(top, &change.path))
@@ -118,7 +121,7 @@ impl Update<'_> {
             let nibble = nibble_of(&group[0].path, depth);
             let place = position.child(nibble);
             let before = inner.children[usize::from(nibble)];
-            let old = before.map(|summary| self.load(&place, summary)).transpose()?;
+            let old = before.map(|_| self.load(&place)).transpose()?;
             let new = self.apply(&place, old, group)?;
             inner.children[usize::from(nibble)] = new.as_ref().map(Node::summary);
             touched.push((nibble, before, new));
@@ -147,13 +150,14 @@ impl Update<'_> {
             let node = match touched.next_if(|(other, ..)| *other == nibble) {
                 Some((_, before, new)) => {
                     if before.is_some() {
-                        self.batch.delete(Table::Trie, place.key());
+                        self.remove(&place);
                     }
                     new
                 }
                 None if inner.children[usize::from(nibble)].is_some() => {
-                    self.batch.delete(Table::Trie, place.key());
-                    Some(load_child(self.reader, &place)?)
+                    let page = self.load(&place)?;
+                    self.remove(&place);
+                    Some(page)
                 }
                 None => None,
             };
@@ -191,10 +195,10 @@ impl Update<'_> {
         Some(Node::Inner(Box::new(inner)))
     }
 
-    /// The node that its parent knows by this summary.
-    fn load(&mut self, position: &Position, summary: Child) -> Result<Node, StorageError> {
-        if let Some(inner) = self.cache.take(position, summary) {
-            return Ok(Node::Inner(inner));
+    /// The node at a position where its parent names a child.
+    fn load(&mut self, position: &Position) -> Result<Node, StorageError> {
+        if let Some(bytes) = self.cache.get(position) {
+            return super::decode(position, bytes);
         }
         let is_fetched = self.fetched.front().is_some_and(|(next, _)| next == position);
         if is_fetched && let Some((_, bytes)) = self.fetched.pop_front() {
@@ -207,16 +211,20 @@ impl Update<'_> {
     fn write(&mut self, position: &Position, before: Option<Child>, new: Option<(Child, Node)>) {
         let Some((after, node)) = new else {
             if before.is_some() {
-                self.batch.delete(Table::Trie, position.key());
+                self.remove(position);
             }
             return;
         };
+        let bytes = node.encode();
+        self.cache.keep(position, &bytes);
         if before != Some(after) {
-            self.batch.put(Table::Trie, position.key(), node.encode());
+            self.batch.put(Table::Trie, position.key(), bytes);
         }
-        if let Node::Inner(inner) = node {
-            self.cache.keep(position, after, inner);
-        }
+    }
+
+    fn remove(&mut self, position: &Position) {
+        self.cache.forget(position);
+        self.batch.delete(Table::Trie, position.key());
     }
 }
 

@@ -1,0 +1,178 @@
+//! Tells from memory that the store has no such key.
+//!
+//! Every put first looks for its key. If keys are random, RocksDB asks the filters of a dozen files or more before it knows that
+//! one is new, which takes longer than the rest of the put's execution. One Bloom filter over all keys answers at once.
+//!
+//! The filter gets each key before RocksDB does. Keys that were there at the start have to be read, together with their
+//! values. So that waits until new keys have cost about as much, runs on a thread of its own, and the filter answers only
+//! afterwards. Removed keys stay in the filter until the next start; one that is too full only saves less.
+
+use super::families::{Database, table_handle};
+use super::reclaiming::file_bytes;
+use crate::planted::mistake;
+use conclave_consensus::execution::storage::{Table, Write, WriteBatch};
+use fastbloom::AtomicBloomFilter;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::thread::{self, JoinHandle};
+
+/// With 16 MiB and four hashes, the filter takes one new key in 200 for a known one at ten million keys, and one in four at forty million.
+const BITS: usize = 128 << 20;
+const HASHES: u32 = 4;
+
+/// Looking for a new key in RocksDB takes about as long as reading so many bytes of the store in order.
+const BYTES_PER_MISS: u64 = 4 << 10;
+
+/// The keys that the store of one ledger may have.
+pub(super) struct KnownKeys {
+    shared: Arc<Shared>,
+    db: Arc<Database>,
+    /// How often RocksDB was asked in vain, and at which count the older keys are read.
+    misses: AtomicU64,
+    misses_max: u64,
+    reader: OnceLock<JoinHandle<()>>,
+}
+
+struct Shared {
+    filter: AtomicBloomFilter,
+    /// Whether the filter also has the keys that were there at the start.
+    is_complete: AtomicBool,
+    is_dropped: AtomicBool,
+}
+
+impl KnownKeys {
+    /// Begins with a ledger that was just opened, and that only this process writes.
+    pub(super) fn of(db: &Arc<Database>) -> Self {
+        let shared = Shared {
+            filter: AtomicBloomFilter::with_num_bits(BITS).hashes(HASHES),
+            is_complete: mistake("older-keys-unknown").into(),
+            is_dropped: false.into(),
+        };
+        Self {
+            shared: Arc::new(shared),
+            db: Arc::clone(db),
+            misses: AtomicU64::new(0),
+            misses_max: file_bytes(db, Table::Store) / BYTES_PER_MISS,
+            reader: OnceLock::new(),
+        }
+    }
+
+    /// Notes the keys of a batch. Call this before anybody can read them.
+    pub(super) fn add(&self, batch: &WriteBatch) {
+        for write in batch.writes.iter().filter(|_| !mistake("written-keys-unknown")) {
+            if let Write::Put(Table::Store, key, _) = write {
+                self.shared.filter.insert(key.as_slice());
+            }
+        }
+    }
+
+    /// Whether the store certainly has no such key.
+    pub(super) fn lacks(&self, key: &[u8]) -> bool {
+        self.shared.is_complete.load(Ordering::Acquire) && !self.shared.filter.contains(key)
+    }
+
+    /// Notes that RocksDB was asked for a key that it does not have.
+    pub(super) fn count_miss(&self) {
+        if self.misses.fetch_add(1, Ordering::Relaxed) != self.misses_max {
+            return;
+        }
+        let (shared, db) = (Arc::clone(&self.shared), Arc::clone(&self.db));
+        match thread::Builder::new().name("keys".into()).spawn(move || shared.read_all(&db)) {
+            Ok(thread) => drop(self.reader.set(thread)),
+            Err(error) => {
+                tracing::warn!(%error, "puts of new keys are slower until the next start")
+            }
+        }
+    }
+}
+
+impl Shared {
+    /// An error leaves the filter incomplete. Whoever needs the damaged row reports it.
+    fn read_all(&self, db: &Database) {
+        let Ok(store) = table_handle(db, Table::Store) else { return };
+        let mut options = super::options::range(None);
+        options.fill_cache(false);
+        let mut rows = db.raw_iterator_cf_opt(&store, options);
+        rows.seek_to_first();
+        while let Some(key) = rows.key() {
+            if self.is_dropped.load(Ordering::Relaxed) {
+                return;
+            }
+            self.filter.insert(key);
+            rows.next();
+        }
+        self.is_complete.store(rows.status().is_ok(), Ordering::Release);
+    }
+}
+
+impl Drop for KnownKeys {
+    /// The database stays locked for as long as the thread has it.
+    fn drop(&mut self) {
+        self.shared.is_dropped.store(true, Ordering::Relaxed);
+        let _ = self.reader.take().map(JoinHandle::join);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::planted::{assert_catches, killed};
+    use crate::storage::{Kind, RocksStorage, SharedResources};
+    use conclave_consensus::execution::storage::{
+        Durability, Storage as _, Table, TableReader as _, WriteBatch,
+    };
+    use conclave_crypto::Digest;
+    use std::ops::Range;
+
+    /// A single row waits in memory, and many go to RocksDB at once. The longer values lie in blob files.
+    fn put(storage: &RocksStorage, numbers: Range<u32>) {
+        let mut batch = WriteBatch::default();
+        for number in numbers {
+            batch.put(Table::Store, number.to_le_bytes(), vec![1; number as usize % 500]);
+        }
+        storage.write(batch, Durability::Buffered).expect("room");
+    }
+
+    fn has(storage: &RocksStorage, number: u32) -> bool {
+        let (key, mut is_seen) = (number.to_le_bytes(), false);
+        storage.inspect(Table::Store, &key, &mut |_| is_seen = true).expect("a read");
+        assert_eq!(storage.get(Table::Store, &key).expect("a read").is_some(), is_seen);
+        is_seen
+    }
+
+    fn has_exactly(storage: &RocksStorage, count: u32) -> Result<(), String> {
+        let wrong = (0..2 * count).find(|number| has(storage, *number) != (*number < count));
+        wrong.map_or(Ok(()), |number| Err(format!("key {number} of {count}")))
+    }
+
+    /// Looks for new keys until the filter answers.
+    fn await_filter(storage: &RocksStorage) {
+        while !storage.known_keys.as_ref().expect("a ledger").lacks(&u32::MAX.to_le_bytes()) {
+            assert!(!has(storage, u32::MAX));
+        }
+    }
+
+    #[test]
+    fn no_key_is_taken_for_new_wherever_it_lay_when_the_process_was_killed() {
+        assert_catches(&["older-keys-unknown", "written-keys-unknown"], || {
+            let (directory, resources) =
+                (tempfile::tempdir().expect("room"), SharedResources::default());
+            let path = directory.path().join("ledger");
+            let first = RocksStorage::create(Kind::Ledger, &path, &Digest::ZERO, &resources);
+            let first = first.expect("room");
+            put(&first, 0..2_000);
+            first.flush().expect("room");
+            put(&first, 2_000..3_000);
+            first.sync().expect("room");
+
+            let files = killed(&path);
+            let again = RocksStorage::open(Kind::Ledger, files.path(), &Digest::ZERO, &resources);
+            let again = again.expect("a ledger");
+            put(&again, 3_000..4_000);
+            has_exactly(&again, 4_000)?;
+            await_filter(&again);
+            put(&again, 4_000..5_000);
+            put(&again, 5_000..5_001);
+            has_exactly(&again, 5_001)
+        });
+    }
+}
