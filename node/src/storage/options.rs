@@ -29,6 +29,9 @@ const OVERWRITTEN_VALUES: f64 = 0.5;
 const MEMTABLE_FILTER: f64 = 0.005;
 /// Up to this size the trie has one level below the flushed files, so that a compaction copies each node once. Bytes.
 const TRIE_LEVEL_BYTES: u64 = 2 << 30;
+/// The store's first level below the flushed files has at most so many bytes, and each further one so many times as much. With
+/// random keys a compaction rewrites that whole level, and RocksDB's own 256 MiB and ten took twice the CPU time.
+const STORE_LEVELS: (u64, f64) = (64 << 20, 4.0);
 /// One table file: small, so that one compaction does not hold up the next for long. Bytes.
 const TABLE_FILE_BYTES: u64 = 16 << 20;
 /// Flushed files that one compaction merges into the level below. A compaction rewrites that level, so the fewer
@@ -278,13 +281,15 @@ pub(super) fn column_family(table: Option<Table>, resources: &SharedResources) -
         // Reading a range passes each removed row until a compaction drops it, and a queue that is kept in the store
         // removes every row that it ever held.
         options.add_compact_on_deletion_collector_factory(REMOVED_ROWS.0, REMOVED_ROWS.1, 0.5);
+        options.set_max_bytes_for_level_base(STORE_LEVELS.0);
+        options.set_max_bytes_for_level_multiplier(STORE_LEVELS.1);
         options.set_enable_blob_files(true);
         options.set_min_blob_size(VALUE_BLOB_BYTES_MIN);
         options.set_blob_file_size(TABLE_FILE_BYTES);
         options.set_enable_blob_gc(true);
         options.set_blob_gc_age_cutoff(OLDEST_VALUE_FILES);
         options.set_blob_gc_force_threshold(OVERWRITTEN_VALUES);
-        // Each put first looks for its key, which is seldom in a memtable.
+        // A key that is looked for is seldom in a memtable.
         options.set_memtable_whole_key_filtering(true);
         options.set_memtable_prefix_bloom_ratio(MEMTABLE_FILTER);
     }
