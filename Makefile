@@ -112,7 +112,7 @@ bench:
 	$(ROCKSDB)
 	$(CARGO) bench --profile production --locked -p conclave-benches -- $(BENCH)
 
-## compare: PBFT, Raft and etcd, if it is installed: a table and three plots, in ten to twenty minutes
+## compare: Conclave beside etcd and CometBFT, if they are installed: tables and three plots, in about half an hour
 ifeq ($(strip $(COMPARE)),)
 compare: production
 	$(ROCKSDB)

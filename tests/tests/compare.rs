@@ -95,3 +95,38 @@ fn with_etcd_each_kind_of_request_has_a_ratio() {
     let rows = rows(out.path());
     assert!((0..2).all(|row| rows[row]["ratio"]["median"].as_f64() > Some(0.0)), "{rows}");
 }
+
+#[test]
+fn with_cometbft_each_of_its_rows_has_a_ratio() {
+    if std::process::Command::new("cometbft").arg("version").output().is_err() {
+        return skipped("the comparison with CometBFT", "cometbft is not installed");
+    }
+    let out = TempDir::new().unwrap();
+    compare(&[], out.path(), "--rounds 1 --duration 2s --only cometbft").succeeds();
+    let rows = rows(out.path());
+    assert!((0..8).all(|row| rows[row]["ratio"]["median"].as_f64() > Some(0.0)), "{rows}");
+}
+
+#[test]
+fn between_distant_hosts_each_message_of_a_write_takes_its_time() {
+    let out = TempDir::new().unwrap();
+    compare(&["PATH=/nonexistent"], out.path(), "--rounds 1 --duration 2s --only distant")
+        .succeeds();
+    let rows = rows(out.path());
+    // Request, reply, and three phases with PBFT or a round trip with Raft.
+    for (row, messages) in [(1, 5.0), (7, 4.0)] {
+        assert!(rows[row]["first"]["median"].as_f64() > Some(messages * 25.0), "{rows}");
+    }
+}
+
+#[test]
+fn a_ledger_grows_with_random_keys_and_starts_again_after_a_kill() {
+    let out = TempDir::new().unwrap();
+    let options = format!("{SHORT} --only growth-plot --growth-keys 1");
+    let table = compare(&["PATH=/nonexistent"], out.path(), &options).succeeds().stdout;
+    assert!(table.contains("with random keys"), "{table}");
+    let figures = std::fs::read(out.path().join("figures.json")).unwrap();
+    let growth = &serde_json::from_slice::<Value>(&figures).unwrap()["growth"][0];
+    assert!(growth["memory_bytes"].as_u64() > Some(1 << 20), "{growth}");
+    assert!(growth["restart_s"].as_f64() > Some(0.0), "{growth}");
+}

@@ -1,23 +1,15 @@
 //! Transfers of the example bank, by the library and by the gateway's JSON, and puts beside its most expensive calls.
 
-use bytes::Bytes;
-use conclave_client::cli::bench::recorder::{Ended, Recorder};
 use conclave_client::cli::for_demo::Loops;
 use conclave_client::{ApplicationError, Client};
 use futures_util::future::try_join_all;
-use http::Request;
-use http::header::HOST;
-use http_body_util::{BodyExt as _, Full};
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
 use serde_json::json;
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 use std::net::SocketAddr;
-use std::time::Instant;
-use tokio::net::TcpStream;
 
 use super::figures::Sample;
 use super::grpc::Error;
+use super::http::Connection;
 use super::plan::Load;
 
 const MODULE: &[u8] = include_bytes!("../../../examples/modules/bank.wasm");
@@ -71,42 +63,28 @@ pub(super) async fn by_library(client: &Client, loops: &Loops) -> Result<Sample,
     run((0..loops.clients).map(caller).collect(), loops).await
 }
 
-/// Each client has a connection of HTTP/1.1, as in the standard libraries of most languages.
 pub(super) async fn by_json(gateway: SocketAddr, loops: &Loops) -> Result<Sample, Error> {
     let mut callers = Vec::new();
     for _ in 0..loops.clients {
-        let stream = TcpStream::connect(gateway).await?;
-        stream.set_nodelay(true)?;
-        let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-        tokio::spawn(connection);
-        callers.push(async move |call: String| {
-            let request =
-                Request::post("/conclave/v1/applications/bank/call").header(HOST, "localhost");
-            sender.ready().await?;
-            let response = sender.send_request(request.body(Full::new(Bytes::from(call)))?).await?;
-            let (status, body) = (response.status(), response.collect().await?.to_bytes());
-            if status.is_success() { Ok(()) } else { Err(String::from_utf8_lossy(&body).into()) }
+        let mut connection = Connection::open(gateway).await?;
+        callers.push(async move |call| {
+            connection.post("/conclave/v1/applications/bank/call", call).await.map(drop)
         });
     }
     run(callers, loops).await
 }
 
-/// Each transfer opens an account. One that fails ends the load.
+/// Each transfer opens an account.
 async fn run<C: AsyncFnMut(String) -> Result<(), Error>>(
     callers: Vec<C>,
     loops: &Loops,
 ) -> Result<Sample, Error> {
-    let window = loops.window();
-    let (recorder, accounts) = (RefCell::new(Recorder::new(window)), Cell::new(0_u64));
-    let client = async |mut call: C| {
-        while Instant::now() < window.end {
-            let (start, to) = (Instant::now(), accounts.replace(accounts.get() + 1));
-            call(format!(r#"{{"transfer":{{"from":"acme","to":"globex/{to}","amount":1}}}}"#))
-                .await?;
-            recorder.borrow_mut().record(start, Instant::now(), 1, Ended::Committed);
+    let accounts = &Cell::new(0_u64);
+    let client = |mut call: C| {
+        async move || {
+            let to = accounts.replace(accounts.get() + 1);
+            call(format!(r#"{{"transfer":{{"from":"acme","to":"globex/{to}","amount":1}}}}"#)).await
         }
-        Ok::<_, Error>(())
     };
-    try_join_all(callers.into_iter().map(client)).await?;
-    Ok(Sample::of(&recorder.into_inner())?)
+    Sample::of_loops(callers.into_iter().map(client).collect(), loops).await
 }

@@ -2,19 +2,21 @@
 //! `conclave gateway`, or of watches, leases and locks.
 
 use conclave_client::Client;
-use conclave_client::cli::for_demo::{Loops, Process, Testnet, find_program, log_to};
+use conclave_client::cli::for_demo::{Keys, Loops, Process, Testnet, find_program, log_to};
 use conclave_client::cli::output::Failure;
+use conclave_config::ExitCode;
 use conclave_config::home::client_config::ClientHome;
-use conclave_config::{Algorithm, ExitCode};
 use std::fs::{File, read_to_string};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 use super::figures::Sample;
-use super::plan::{Case, Load, Sizes, System};
+use super::plan::{Case, Load, Sizes};
+use super::program::output_of;
+use super::relay::Relays;
 use super::{POLL_INTERVAL, calls, coordination, etcd};
 
 /// The programs that are measured.
@@ -28,6 +30,7 @@ pub(super) struct Cluster {
     testnet: Testnet,
     client: PathBuf,
     is_baseline: bool,
+    _relays: Relays,
 }
 
 impl Programs {
@@ -49,11 +52,17 @@ impl Programs {
 
     /// Starts a testnet, and waits until it is ready for a load.
     pub(super) async fn start(&self, case: &Case, directory: TempDir) -> Result<Cluster, Failure> {
-        let protocol = if case.system == System::Raft { Algorithm::Raft } else { Algorithm::Pbft };
+        let protocol = case.system.protocol().unwrap_or_default();
         let node =
             if case.load.calls_the_bank() { &find("conclave-bank-node")? } else { &self.node };
-        let testnet = Testnet::start(node, directory, protocol, case.replicas).await?;
-        let cluster = Cluster { testnet, client: self.client.clone(), is_baseline: case.baseline };
+        let mut testnet = Testnet::make(node, directory, protocol, case.replicas)?;
+        let relays = Relays::new(case.distant)?;
+        if case.distant {
+            testnet.listen_behind(|front| relays.udp(front))?;
+        }
+        testnet.run().await?;
+        let (client, is_baseline) = (self.client.clone(), case.baseline);
+        let cluster = Cluster { testnet, client, is_baseline, _relays: relays };
         if case.load.calls_the_bank() {
             cluster.deploy_bank(case.replicas, calls::module(case.load))?;
         }
@@ -64,6 +73,15 @@ impl Programs {
 impl Cluster {
     pub(super) fn processes(&self) -> Vec<u32> {
         self.testnet.processes()
+    }
+
+    /// Kills all replicas and starts them again. Returns the time until a write succeeds.
+    pub(super) async fn restart(&mut self) -> Result<Duration, Failure> {
+        self.testnet.kill();
+        let started = Instant::now();
+        self.testnet.run().await?;
+        self.testnet.connect(false)?.put(b"bench/restart", b"").await?;
+        Ok(started.elapsed())
     }
 
     pub(super) async fn load(
@@ -77,8 +95,11 @@ impl Cluster {
             Ok(coordination::Run { clients, warm_up: loops.warm_up, duration: loops.duration })
         };
         match load {
-            Load::Requests if self.is_baseline => self.bench(loops).await,
-            Load::Requests => Sample::of_testnet(&self.testnet.measure(loops).await?),
+            // The random keys of earlier releases do not mix with those of the run before.
+            Load::Requests if self.is_baseline && loops.keys == Keys::default() => {
+                self.bench(loops).await
+            }
+            Load::Requests | Load::Flood => Sample::of_testnet(&self.testnet.measure(loops).await?),
             Load::Gateway => {
                 let (_gateway, address) = self.start_gateway().await?;
                 etcd::load(address, loops).await.map_err(|error| gateway_failed(&error.to_string()))
@@ -195,17 +216,6 @@ fn find(name: &str) -> Result<PathBuf, Failure> {
             format!("there is no {name} beside this program; run `make compare`"),
         )
     })
-}
-
-/// Runs a command that has to succeed, and returns what it prints.
-fn output_of(command: &mut Command) -> Result<String, Failure> {
-    let output = command.output();
-    let output =
-        output.map_err(|error| Failure::file("run", Path::new(command.get_program()), &error))?;
-    if !output.status.success() {
-        return Err(Failure::new(ExitCode::Error, String::from_utf8_lossy(&output.stderr).trim()));
-    }
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 fn read(path: &Path) -> Result<String, Failure> {

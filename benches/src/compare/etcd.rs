@@ -2,7 +2,6 @@
 //!
 //! The clients call the leader, which spares etcd a hop, and are counted by the recorder of `conclave bench`.
 
-use conclave_client::cli::bench::recorder::{Ended, Recorder};
 use conclave_client::cli::for_demo::{Loops, Network, Process, log_to};
 use conclave_client::cli::output::Failure;
 use conclave_config::ExitCode;
@@ -13,11 +12,10 @@ use conclave_etcd::messages::kv::{
     PutRequest, RangeRequest, RangeResponse, Request, RequestOp, TxnRequest,
 };
 use futures_util::future::try_join_all;
-use std::cell::RefCell;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tempfile::TempDir;
 use tokio::time::timeout;
 
@@ -25,6 +23,8 @@ use super::POLL_INTERVAL;
 use super::figures::Sample;
 use super::grpc::{Connection, Error};
 use super::plan::Case;
+use super::program::Installed;
+use super::relay::Relays;
 
 /// The most connections that the clients share.
 const CONNECTIONS_MAX: u32 = 16;
@@ -40,15 +40,13 @@ const PEER_PORT: u16 = 23800;
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// An installed etcd.
-pub(super) struct Program {
-    path: PathBuf,
-    pub(super) version: String,
-}
+pub(super) struct Program(pub(super) Installed);
 
 /// The running nodes. Dropping them kills their processes and removes their files.
 pub(super) struct Cluster {
     nodes: Vec<Process>,
     client_addresses: Vec<SocketAddr>,
+    relays: Relays,
     _network: Network,
     /// Fields are dropped in order, so the nodes are gone before their files.
     _directory: TempDir,
@@ -57,18 +55,10 @@ pub(super) struct Cluster {
 impl Program {
     /// The given program, which has to run, or else `etcd` if it is installed.
     pub(super) fn find(given: Option<&Path>) -> Result<Option<Self>, Failure> {
-        let path = given.unwrap_or(Path::new("etcd")).to_owned();
-        let output = match Command::new(&path).arg("--version").output() {
-            Ok(output) => output,
-            Err(_) if given.is_none() => return Ok(None),
-            Err(error) => return Err(Failure::file("run", &path, &error)),
+        let version = |text: &str| {
+            Some(text.lines().find_map(|it| it.strip_prefix("etcd Version: "))?.to_owned())
         };
-        let text = String::from_utf8_lossy(&output.stdout);
-        let version = text.lines().find_map(|line| line.strip_prefix("etcd Version: "));
-        let version = version.ok_or_else(|| {
-            Failure::invalid(format!("`{} --version` names no version of etcd", path.display()))
-        })?;
-        Ok(Some(Self { version: version.to_owned(), path }))
+        Ok(Installed::find(given, "etcd", "--version", version)?.map(Self))
     }
 
     /// Starts the nodes, and waits until one leads.
@@ -81,6 +71,7 @@ impl Program {
         let mut cluster = Cluster {
             nodes: Vec::new(),
             client_addresses: Vec::new(),
+            relays: Relays::new(case.distant)?,
             _network: network,
             _directory: directory,
         };
@@ -88,11 +79,14 @@ impl Program {
         for id in ids() {
             let address = SocketAddr::from((host, CLIENT_PORT + id));
             let (client, peer, name) = (format!("http://{address}"), peer(id), format!("node{id}"));
-            let mut node = Command::new(&self.path);
+            let listen = |front| cluster.relays.tcp(front).map(|back| format!("http://{back}"));
+            let (for_clients, for_peers) =
+                (listen(address)?, listen((host, PEER_PORT + id).into())?);
+            let mut node = Command::new(&self.0.path);
             node.args(["--name", &name, "--data-dir"])
                 .arg(place.join(&name))
-                .args(["--listen-client-urls", &client, "--advertise-client-urls", &client])
-                .args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer])
+                .args(["--listen-client-urls", &for_clients, "--advertise-client-urls", &client])
+                .args(["--listen-peer-urls", &for_peers, "--initial-advertise-peer-urls", &peer])
                 .args(["--initial-cluster", &members.join(",")])
                 .args(["--quota-backend-bytes", &QUOTA_BYTES.to_string()])
                 .args(["--logger", "zap", "--log-level", "error"]);
@@ -137,11 +131,11 @@ impl Cluster {
 /// Runs the loops on any server of etcd's API.
 pub(super) async fn load(server: SocketAddr, loops: &Loops) -> Result<Sample, Error> {
     let measured = timeout(loops.warm_up + loops.duration + PATIENCE, run(server, loops)).await;
-    Ok(Sample::of(&measured.map_err(|_| "a request got no reply")??)?)
+    measured.map_err(|_| "a request got no reply")?
 }
 
 /// A request that fails ends the load, since the figures would be unfair to the server.
-async fn run(server: SocketAddr, loops: &Loops) -> Result<Recorder, Error> {
+async fn run(server: SocketAddr, loops: &Loops) -> Result<Sample, Error> {
     let connections = (0..loops.clients.min(CONNECTIONS_MAX)).map(|_| Connection::open(server));
     let connections = try_join_all(connections).await?;
     // The first write waits until the new leader serves.
@@ -154,22 +148,15 @@ async fn run(server: SocketAddr, loops: &Loops) -> Result<Recorder, Error> {
             .map(drop)
     };
     let workload = loops.workload(b"", fill).await?;
-    let window = loops.window();
-    let recorder = RefCell::new(Recorder::new(window));
-    let client = async |connection: &Connection| {
-        while Instant::now() < window.end {
-            let start = Instant::now();
-            match workload.key_to_read() {
-                Some(key) => read(connection, key).await?,
-                None => write(connection, puts(workload.puts())).await?,
-            }
-            let operations = workload.operations();
-            recorder.borrow_mut().record(start, Instant::now(), operations, Ended::Committed);
+    let workload = &workload;
+    let client = |connection| {
+        async move || match workload.key_to_read() {
+            Some(key) => read(connection, key).await,
+            None => write(connection, puts(workload.puts())).await,
         }
-        Ok::<_, Error>(())
     };
-    try_join_all(connections.iter().cycle().take(loops.clients as usize).map(client)).await?;
-    Ok(recorder.into_inner())
+    let clients = connections.iter().cycle().take(loops.clients as usize).map(client);
+    Sample::of_loops(clients.collect(), loops).await
 }
 
 /// The puts of a load's transaction, as etcd takes them.

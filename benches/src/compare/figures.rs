@@ -1,12 +1,16 @@
 //! Everything that a comparison has measured, as `figures.json` keeps it.
 
-use conclave_client::cli::bench::recorder::Recorder;
-use conclave_client::cli::for_demo::{BUILD, Machine, Measurement, number};
+use conclave_client::cli::bench::recorder::{Ended, Recorder};
+use conclave_client::cli::for_demo::{BUILD, Loops, Machine, Measurement, number};
 use conclave_client::cli::output::Failure;
 use conclave_config::ExitCode;
+use futures_util::future::try_join_all;
 use serde::{Deserialize, Serialize};
+use std::cell::RefCell;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
+use super::grpc::Error;
 use super::plan::{Case, Plan};
 use super::usage::Usage;
 
@@ -18,6 +22,8 @@ pub(super) struct Sample {
     pub(super) ops_per_second: f64,
     pub(super) p50_ms: f64,
     pub(super) p99_ms: f64,
+    #[serde(default)]
+    pub(super) max_ms: f64,
     /// Transactions that failed.
     pub(super) errors: u64,
     /// CPU time of all replicas together; not measured for etcd.
@@ -46,12 +52,48 @@ impl Sample {
             ops_per_second: recorder.operations_per_second(),
             p50_ms: recorder.latencies().percentile_ms(50.0),
             p99_ms: recorder.latencies().percentile_ms(99.0),
+            max_ms: recorder.latencies().max_ms(),
             errors: recorder.errors(),
             ..Self::default()
         })
     }
 
-    /// The same with the resources that a testnet used.
+    /// Lets each client make one request after the other. One that fails ends the load.
+    pub(super) async fn of_loops<C: AsyncFnMut() -> Result<(), Error>>(
+        clients: Vec<C>,
+        loops: &Loops,
+    ) -> Result<Self, Error> {
+        let window = loops.window();
+        let recorder = RefCell::new(Recorder::new(window));
+        let repeat = async |mut request: C| {
+            while Instant::now() < window.end {
+                let start = Instant::now();
+                request().await?;
+                recorder.borrow_mut().record(
+                    start,
+                    Instant::now(),
+                    loops.puts.into(),
+                    Ended::Committed,
+                );
+            }
+            Ok::<_, Error>(())
+        };
+        try_join_all(clients.into_iter().map(repeat)).await?;
+        Ok(Self::of(&recorder.into_inner())?)
+    }
+
+    /// A load whose clients do not wait, and so know no latencies.
+    pub(super) fn of_count(operations: u64, elapsed: Duration) -> Self {
+        let duration_s = elapsed.as_secs_f64();
+        Self {
+            operations,
+            duration_s,
+            ops_per_second: operations as f64 / duration_s,
+            ..Self::default()
+        }
+    }
+
+    /// Counts and latencies with the resources that a testnet used.
     pub(super) fn of_testnet(measured: &Measurement) -> Result<Self, Failure> {
         let cpu_us_per_op = measured.per_operation.as_ref().map(|used| used.cpu_us);
         let mean_bundle = measured.mean_bundle;
@@ -77,6 +119,20 @@ pub(super) struct Run {
 pub(super) struct Growth {
     pub(super) case: Case,
     pub(super) samples: Vec<Sample>,
+    /// The most resident memory that a node has had.
+    pub(super) memory_bytes: Option<u64>,
+    /// From a kill of all replicas at the end until the next write; only measured for Conclave.
+    pub(super) restart_s: Option<f64>,
+}
+
+impl Growth {
+    pub(super) fn seconds(&self) -> f64 {
+        self.samples.iter().map(|sample| sample.duration_s).sum()
+    }
+
+    pub(super) fn keys(&self) -> u64 {
+        self.samples.iter().map(|sample| sample.operations).sum()
+    }
 }
 
 /// The conditions and results of a comparison.
@@ -87,6 +143,8 @@ pub(super) struct Figures {
     pub(super) build: Option<String>,
     /// `None` if etcd is not installed.
     pub(super) etcd_version: Option<String>,
+    /// `None` if CometBFT is not installed.
+    pub(super) cometbft_version: Option<String>,
     pub(super) machine: Machine,
     pub(super) plan: Plan,
     pub(super) runs: Vec<Run>,
@@ -97,11 +155,12 @@ pub(super) struct Figures {
 
 impl Figures {
     /// No figures yet.
-    pub(super) fn new(plan: Plan, machine: Machine, etcd_version: Option<String>) -> Self {
+    pub(super) fn new(plan: Plan, machine: Machine) -> Self {
         Self {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             build: Some(BUILD.to_owned()),
-            etcd_version,
+            etcd_version: None,
+            cometbft_version: None,
             machine,
             plan,
             runs: Vec::new(),
@@ -137,11 +196,11 @@ impl Figures {
     }
 
     /// As [`Self::add_run`], for a ledger that grew.
-    pub(super) fn add_growth(&mut self, case: Case, measured: Result<Vec<Sample>, Failure>) {
+    pub(super) fn add_growth(&mut self, case: Case, measured: Result<Growth, Failure>) {
         match measured {
-            Ok(samples) => {
-                eprintln!("{} s", number(samples.iter().map(|it| it.duration_s).sum()));
-                self.growth.push(Growth { case, samples });
+            Ok(growth) => {
+                eprintln!("{} s", number(growth.seconds()));
+                self.growth.push(growth);
             }
             Err(failure) => self.add_failure(case, &failure),
         }

@@ -1,92 +1,100 @@
 //! Measures a case on a cluster of its own, which is thrown away afterwards.
 
-use conclave_client::cli::for_demo::{Loops, Runner};
+use conclave_client::cli::for_demo::{Keys, Loops, Runner};
 use conclave_client::cli::output::Failure;
-use std::path::Path;
 use std::time::Duration;
 
-use super::figures::Sample;
-use super::plan::{Case, Load, Sizes, System};
-use super::usage::Readings;
-use super::{conclave, etcd};
+use super::figures::{Growth, Sample};
+use super::plan::{Case, GROWTH_VALUE_BYTES, Load, Plan, System};
+use super::usage::{Readings, peak_memory};
+use super::{comet, conclave, etcd};
 
-/// The programs, the place and the times with which cases are measured.
+/// The programs, the place and the plan with which cases are measured.
 pub(super) struct Bench<'a> {
-    conclave: conclave::Programs,
-    baseline: Option<conclave::Programs>,
-    etcd: Option<etcd::Program>,
-    runner: &'a Runner,
-    sizes: Sizes,
-    warm_up: Duration,
-    duration: Duration,
+    pub(super) conclave: conclave::Programs,
+    pub(super) baseline: Option<conclave::Programs>,
+    pub(super) etcd: Option<etcd::Program>,
+    pub(super) comet: Option<comet::Program>,
+    pub(super) runner: &'a Runner,
+    pub(super) plan: &'a Plan,
 }
 
 /// A running cluster. Dropping it kills its processes and removes their files.
 enum Cluster {
     Conclave(conclave::Cluster),
     Etcd(etcd::Cluster),
+    Comet(comet::Cluster),
 }
 
-impl<'a> Bench<'a> {
-    pub(super) fn new(
-        runner: &'a Runner,
-        baseline: Option<conclave::Programs>,
-        etcd: Option<&Path>,
-        sizes: Sizes,
-        warm_up: Duration,
-        duration: Duration,
-    ) -> Result<Self, Failure> {
-        let (conclave, etcd) = (conclave::Programs::find()?, etcd::Program::find(etcd)?);
-        Ok(Self { conclave, baseline, etcd, runner, sizes, warm_up, duration })
-    }
-
-    pub(super) fn etcd_version(&self) -> Option<String> {
-        self.etcd.as_ref().map(|etcd| etcd.version.clone())
-    }
-
+impl Bench<'_> {
     pub(super) fn can_run(&self, case: &Case) -> bool {
-        case.system != System::Etcd || self.etcd.is_some()
+        match case.system {
+            System::Pbft | System::Tendermint | System::Raft => true,
+            System::Etcd => self.etcd.is_some(),
+            System::Comet | System::CometDefaults => self.comet.is_some(),
+        }
     }
 
     /// Measures a new cluster once.
     pub(super) async fn run(&self, case: &Case) -> Result<Sample, Failure> {
         let cluster = self.start(case).await?;
-        // On one machine a block of a large cluster takes up to a second, and a run needs many.
-        let times = u32::try_from(case.replicas / 8).unwrap_or(u32::MAX).max(1);
-        let loops = case.loops(self.warm_up * times, self.duration * times);
-        cluster.load(case.load, &loops, self.sizes).await
+        let times = |seconds| Duration::from_secs_f64(seconds) * case.patience();
+        let loops = case.loops(times(self.plan.warm_up_s), times(self.plan.duration_s));
+        cluster.load(case.load, &loops, self.plan).await
     }
 
     /// Measures a new cluster again and again, until it holds this many keys.
-    pub(super) async fn grow(&self, case: &Case, keys: u64) -> Result<Vec<Sample>, Failure> {
-        let cluster = self.start(case).await?;
-        let loops = case.loops(Duration::ZERO, self.duration);
-        let mut samples: Vec<Sample> = Vec::new();
+    pub(super) async fn grow(&self, case: &Case, keys: u64) -> Result<Growth, Failure> {
+        let mut cluster = self.start(case).await?;
+        let loops = Loops {
+            size: GROWTH_VALUE_BYTES,
+            keys: Keys::in_order(self.plan.keys_order),
+            ..case.loops(Duration::ZERO, Duration::from_secs_f64(self.plan.duration_s))
+        };
+        let mut growth =
+            Growth { case: *case, samples: Vec::new(), memory_bytes: None, restart_s: None };
         // The loop ends, since a run without a single put is a failure.
-        while samples.iter().map(|sample| sample.operations).sum::<u64>() < keys {
-            samples.push(cluster.load(case.load, &loops, self.sizes).await?);
+        while growth.keys() < keys {
+            growth.samples.push(cluster.load(case.load, &loops, self.plan).await?);
         }
-        Ok(samples)
+        growth.memory_bytes = peak_memory(&cluster.processes());
+        if let Cluster::Conclave(cluster) = &mut cluster {
+            growth.restart_s = Some(cluster.restart().await?.as_secs_f64());
+        }
+        Ok(growth)
     }
 
     async fn start(&self, case: &Case) -> Result<Cluster, Failure> {
         let directory = self.runner.directory()?;
         let programs = self.baseline.as_ref().filter(|_| case.baseline).unwrap_or(&self.conclave);
-        Ok(match self.etcd.as_ref().filter(|_| case.system == System::Etcd) {
-            Some(etcd) => Cluster::Etcd(etcd.start(case, directory).await?),
-            None => Cluster::Conclave(programs.start(case, directory).await?),
+        Ok(match (case.system, &self.etcd, &self.comet) {
+            (System::Etcd, Some(etcd), _) => Cluster::Etcd(etcd.start(case, directory).await?),
+            (System::Comet | System::CometDefaults, _, Some(comet)) => {
+                Cluster::Comet(comet.start(case, directory).await?)
+            }
+            _ => Cluster::Conclave(programs.start(case, directory).await?),
         })
     }
 }
 
 impl Cluster {
-    async fn load(&self, load: Load, loops: &Loops, sizes: Sizes) -> Result<Sample, Failure> {
-        let (sample, readings) = match self {
-            Self::Conclave(it) => {
-                Readings::during(&it.processes(), it.load(load, loops, sizes)).await
+    fn processes(&self) -> Vec<u32> {
+        match self {
+            Self::Conclave(it) => it.processes(),
+            Self::Etcd(it) => it.processes(),
+            Self::Comet(it) => it.processes(),
+        }
+    }
+
+    async fn load(&self, load: Load, loops: &Loops, plan: &Plan) -> Result<Sample, Failure> {
+        let run = async {
+            match self {
+                Self::Conclave(it) => it.load(load, loops, plan.sizes).await,
+                Self::Etcd(it) => it.load(loops).await,
+                Self::Comet(it) => it.load(load, loops).await,
             }
-            Self::Etcd(it) => Readings::during(&it.processes(), it.load(loops)).await,
         };
+        let (sample, readings) = Readings::during(&self.processes(), run).await;
         let sample = sample?;
         let usage = readings.usage(loops.duration, sample.ops_per_second);
         Ok(Sample { usage: usage.filter(|_| load == Load::Requests), ..sample })

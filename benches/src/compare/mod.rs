@@ -1,25 +1,29 @@
-//! `conclave-compare`: measures PBFT, Raft and etcd on this machine, for the table and the plots of
+//! `conclave-compare`: measures Conclave, etcd and CometBFT on this machine, for the tables and the plots of
 //! `docs/reference/performance.md`.
 //!
 //! `plan` says which cases each row and plot needs, and the runner of `conclave bench --compare` measures them: each
-//! once in every round, on a new cluster. `measure` gives a case to its side, which is `conclave` or `etcd`;
-//! `coordination` has the loads on watches, leases and locks. `figures` holds the results, from which alone `table` and
-//! `plots` are made.
+//! once in every round, on a new cluster. `measure` gives a case to its side, which is `conclave`, `etcd` or `comet`;
+//! `coordination` has the loads on watches, leases and locks, and `relay` makes hosts distant. `figures` holds the results,
+//! from which alone `table` and `plots` are made.
 
 mod calls;
+mod comet;
 mod conclave;
 mod coordination;
 mod etcd;
 mod figures;
 mod grpc;
+mod http;
 mod measure;
 mod plan;
 mod plots;
+mod program;
+mod relay;
 mod table;
 mod usage;
 
 use clap::{Parser, ValueEnum as _};
-use conclave_client::cli::for_demo::{Runner, alternate, note_build};
+use conclave_client::cli::for_demo::{KeysOrder, Runner, alternate, note_build};
 use conclave_client::cli::output::{Failure, print};
 use conclave_client::text::parse_duration;
 use conclave_config::ExitCode;
@@ -37,7 +41,7 @@ const FIGURES: &str = "figures.json";
 /// The time between two looks at something that is awaited.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Measures PBFT, Raft and etcd in alternating runs, prints a table in Markdown, and draws plots.
+/// Measures Conclave, etcd and CometBFT in alternating runs, prints a table in Markdown, and draws plots.
 #[derive(Debug, Parser)]
 #[command(name = "conclave-compare", version)]
 struct Arguments {
@@ -56,9 +60,12 @@ struct Arguments {
     /// How long each run goes on before that
     #[arg(long, default_value = "1s", value_parser = parse_duration, value_name = "DURATION")]
     warm_up: Duration,
-    /// The number of keys at which the plot of growth ends; a million take 6 GB of disk
+    /// The number of keys at which the plot of growth ends; a million take 3 GB of disk
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(1..), value_name = "N")]
     growth_keys: u64,
+    /// The order of the keys with which the ledgers grow
+    #[arg(long, value_enum, default_value = "random", value_name = "ORDER")]
+    keys_order: KeysOrder,
     /// The sizes of PBFT clusters in the plot of replicas
     #[arg(long, default_value = "4,7,16,31", value_delimiter = ',', value_name = "N,…")]
     replicas: Vec<usize>,
@@ -67,11 +74,14 @@ struct Arguments {
     /// The program of etcd [default: etcd, if it is installed]
     #[arg(long, value_name = "PROGRAM")]
     etcd: Option<PathBuf>,
+    /// The program of CometBFT [default: cometbft, if it is installed]
+    #[arg(long, value_name = "PROGRAM")]
+    cometbft: Option<PathBuf>,
     /// Also measures the puts of another build, whose conclave and conclave-node are in this directory
     #[arg(long, value_name = "DIR")]
     baseline: Option<PathBuf>,
     /// Measures nothing, and makes table and plots from this figures.json
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["only", "rounds", "duration", "warm_up", "growth_keys", "replicas", "watchers", "write_rate", "leases", "etcd", "baseline"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["only", "rounds", "duration", "warm_up", "growth_keys", "replicas", "watchers", "write_rate", "leases", "etcd", "cometbft", "keys_order", "baseline"])]
     from: Option<PathBuf>,
 }
 
@@ -125,17 +135,22 @@ async fn measure(arguments: &Arguments, runner: &Runner) -> Result<Figures, Fail
         warm_up_s: warm_up.as_secs_f64(),
         duration_s: duration.as_secs_f64(),
         sizes: arguments.sizes,
+        keys_order: arguments.keys_order,
     };
-    let bench = Bench::new(
-        runner,
+    let bench = Bench {
+        conclave: conclave::Programs::find()?,
         baseline,
-        arguments.etcd.as_deref(),
-        arguments.sizes,
-        *warm_up,
-        *duration,
-    )?;
+        etcd: etcd::Program::find(arguments.etcd.as_deref())?,
+        comet: comet::Program::find(arguments.cometbft.as_deref())?,
+        runner,
+        plan: &plan,
+    };
     note_build();
-    let mut figures = Figures::new(plan.clone(), runner.machine(), bench.etcd_version());
+    let mut figures = Figures {
+        etcd_version: bench.etcd.as_ref().map(|etcd| etcd.0.version.clone()),
+        cometbft_version: bench.comet.as_ref().map(|comet| comet.0.version.clone()),
+        ..Figures::new(plan.clone(), runner.machine())
+    };
     write(&out.join(FIGURES), &figures.json())?;
     let cases: Vec<_> = plan.cases().into_iter().filter(|case| bench.can_run(case)).collect();
     for (round, case) in alternate(&cases, *rounds) {

@@ -1,13 +1,17 @@
 //! The rows and plots, and the cases that have to be measured for them.
 
 use clap::{Args, ValueEnum, value_parser};
-use conclave_client::cli::for_demo::{CURVE_CLIENTS, Keys, Loops};
+use conclave_client::cli::for_demo::{CURVE_CLIENTS, Keys, KeysOrder, Loops};
+use conclave_config::Algorithm;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::time::Duration;
 
 /// Bytes of each value.
 pub(super) const VALUE_BYTES: usize = 512;
+
+/// The same while a ledger grows. They are small, so that the number of keys decides and not the disk.
+pub(super) const GROWTH_VALUE_BYTES: usize = 64;
 
 /// The time to live of leases and locks.
 pub(super) const LEASE_TTL: Duration = Duration::from_secs(10);
@@ -30,6 +34,10 @@ pub(super) enum Part {
     Reads,
     /// Raft against etcd
     Raft,
+    /// PBFT and Tendermint against CometBFT
+    Cometbft,
+    /// All systems, with 25 ms between any two hosts
+    Distant,
     /// Raft against PBFT
     Price,
     /// CPU time on each of 31 replicas against each of 4
@@ -67,22 +75,40 @@ pub(super) enum System {
     Pbft,
     Raft,
     Etcd,
+    Tendermint,
+    /// CometBFT, tuned for speed.
+    Comet,
+    CometDefaults,
 }
 
 impl System {
-    pub(super) const ALL: [Self; 3] = [Self::Pbft, Self::Raft, Self::Etcd];
+    /// Those that the plots show.
+    pub(super) const PLOTTED: [Self; 3] = [Self::Pbft, Self::Raft, Self::Etcd];
 
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::Pbft => "PBFT",
             Self::Raft => "Raft",
             Self::Etcd => "etcd",
+            Self::Tendermint => "Tendermint",
+            Self::Comet => "CometBFT",
+            Self::CometDefaults => "CometBFT with its defaults",
+        }
+    }
+
+    /// `None` if it is not Conclave.
+    pub(super) fn protocol(self) -> Option<Algorithm> {
+        match self {
+            Self::Pbft => Some(Algorithm::Pbft),
+            Self::Tendermint => Some(Algorithm::Tendermint),
+            Self::Raft => Some(Algorithm::Raft),
+            Self::Etcd | Self::Comet | Self::CometDefaults => None,
         }
     }
 
     /// Closed loops of single puts, on the smallest cluster that tolerates one fault.
     pub(super) fn with(self, clients: u32) -> Case {
-        let replicas = if self == Self::Pbft { 4 } else { 3 };
+        let replicas = if matches!(self, Self::Raft | Self::Etcd) { 3 } else { 4 };
         let (puts, identities, receipts, reads, load) = (1, 1, false, false, Load::Requests);
         Case {
             system: self,
@@ -93,6 +119,7 @@ impl System {
             receipts,
             reads,
             load,
+            distant: false,
             baseline: false,
         }
     }
@@ -119,6 +146,9 @@ pub(super) struct Case {
     pub(super) reads: bool,
     #[serde(default)]
     pub(super) load: Load,
+    /// Whether all hosts are behind relays.
+    #[serde(default)]
+    pub(super) distant: bool,
     /// Whether the programs are those of `--baseline`.
     #[serde(default)]
     pub(super) baseline: bool,
@@ -133,6 +163,8 @@ pub(super) enum Load {
     Requests,
     /// The same by etcd's protocol, through `conclave gateway`.
     Gateway,
+    /// Puts of CometBFT's clients that do not wait for them.
+    Flood,
     /// Puts at a fixed rate, each of which one watcher gets.
     Watchers,
     /// Renewals of leases.
@@ -181,6 +213,14 @@ impl Case {
         Self { baseline: true, ..self }
     }
 
+    /// By how much its run is longer than others. A run needs many blocks, and these may take a second each.
+    pub(super) fn patience(&self) -> u32 {
+        if self.system == System::CometDefaults || self.load == Load::Flood {
+            return 3;
+        }
+        u32::try_from(self.replicas / 8).unwrap_or(u32::MAX).max(1)
+    }
+
     /// Its puts or reads, for so long.
     pub(super) fn loops(&self, warm_up: Duration, duration: Duration) -> Loops {
         let Self { clients, puts, identities, receipts, reads, .. } = *self;
@@ -191,8 +231,18 @@ impl Case {
 
 impl fmt::Display for Case {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { system, replicas, clients, puts, identities, receipts, reads, load, baseline } =
-            *self;
+        let Self {
+            system,
+            replicas,
+            clients,
+            puts,
+            identities,
+            receipts,
+            reads,
+            load,
+            distant,
+            baseline,
+        } = *self;
         let plural = if clients == 1 { "" } else { "s" };
         write!(f, "{} on {replicas} replicas, {clients} client{plural}", system.name())?;
         let details = [
@@ -201,6 +251,7 @@ impl fmt::Display for Case {
             (receipts, "receipts".to_owned()),
             (reads, "reads".to_owned()),
             (load != Load::Requests, format!("{load:?}").to_lowercase()),
+            (distant, "distant".to_owned()),
             (baseline, "baseline".to_owned()),
         ];
         details.iter().filter(|(applies, _)| *applies).try_for_each(|(_, it)| write!(f, ", {it}"))
@@ -223,6 +274,7 @@ pub(super) enum Metric {
 }
 
 /// A row of the table: the ratio of a metric in the first case to that in the second.
+#[derive(Clone)]
 pub(super) struct Row {
     pub(super) part: Part,
     pub(super) title: String,
@@ -249,11 +301,11 @@ impl Row {
 }
 
 impl Part {
-    /// `None` for a plot.
-    fn row(self) -> Option<Row> {
-        use System::{Etcd, Pbft, Raft};
+    /// None for a plot.
+    fn rows(self) -> Vec<Row> {
+        use System::{Comet, CometDefaults, Etcd, Pbft, Raft, Tendermint};
         let row = |title: &str, metric, cases| {
-            Some(Row { part: self, title: title.to_owned(), metric, cases })
+            vec![Row { part: self, title: title.to_owned(), metric, cases }]
         };
         let throughput = |title, cases| row(title, Metric::Throughput, cases);
         match self {
@@ -278,6 +330,23 @@ impl Part {
                 [Pbft, Etcd].map(|system| Case { reads: true, ..system.with(64) }),
             ),
             Self::Raft => throughput("Raft, 256 clients / etcd", [Raft.with(256), Etcd.with(256)]),
+            Self::Cometbft => [
+                self.pair([Pbft, Comet], false),
+                self.pair([Tendermint, Comet], false),
+                self.pair([Pbft, CometDefaults], false),
+                throughput(
+                    "PBFT, 64 identities that each sign for themselves / CometBFT",
+                    [Case { identities: 64, ..Pbft.with(64) }, Comet.with(64)],
+                ),
+                throughput(
+                    "PBFT, 256 clients / CometBFT with clients that do not wait",
+                    [Pbft.with(256), Case { load: Load::Flood, ..Comet.with(4) }],
+                ),
+            ]
+            .concat(),
+            Self::Distant => [[Pbft, Comet], [Tendermint, Comet], [Pbft, Etcd], [Raft, Etcd]]
+                .map(|systems| self.pair(systems, true))
+                .concat(),
             Self::Price => throughput(
                 "the price: Raft / PBFT at 256 clients",
                 [Raft.with(256), Pbft.with(256)],
@@ -328,8 +397,24 @@ impl Part {
                 Metric::Latency,
                 [Case { load: Load::Handovers, ..Pbft.with(2) }, Pbft.with(1)],
             ),
-            Self::LatencyPlot | Self::GrowthPlot | Self::ReplicasPlot => None,
+            Self::LatencyPlot | Self::GrowthPlot | Self::ReplicasPlot => Vec::new(),
         }
+    }
+
+    /// The rows for the throughput and the latency of two systems.
+    fn pair(self, systems: [System; 2], distant: bool) -> Vec<Row> {
+        let ([first, second], place) =
+            (systems.map(System::name), if distant { "distant " } else { "" });
+        let row = |load, metric, clients| Row {
+            part: self,
+            title: format!("{place}{first}, {load} / {second}"),
+            metric,
+            cases: systems.map(|system| Case { distant, ..system.with(clients) }),
+        };
+        vec![
+            row("256 clients", Metric::Throughput, 256),
+            row("one client, p50", Metric::Latency, 1),
+        ]
     }
 }
 
@@ -344,6 +429,9 @@ pub(super) struct Plan {
     pub(super) duration_s: f64,
     #[serde(default)]
     pub(super) sizes: Sizes,
+    /// The order of the keys with which ledgers grow.
+    #[serde(default)]
+    pub(super) keys_order: KeysOrder,
     /// The version of the other build, if one is measured.
     pub(super) baseline: Option<String>,
 }
@@ -354,7 +442,7 @@ impl Plan {
     }
 
     pub(super) fn rows(&self) -> impl Iterator<Item = Row> {
-        let rows = || self.parts.iter().filter_map(|part| part.row());
+        let rows = || self.parts.iter().flat_map(|part| part.rows());
         rows().chain(rows().filter(|_| self.baseline.is_some()).flat_map(Row::against_baseline))
     }
 
@@ -363,7 +451,9 @@ impl Plan {
         let mut cases: Vec<Case> = self.rows().flat_map(|row| row.cases).collect();
         if self.has(Part::LatencyPlot) {
             cases.extend(
-                CURVE_CLIENTS.iter().flat_map(|clients| System::ALL.map(|it| it.with(*clients))),
+                CURVE_CLIENTS
+                    .iter()
+                    .flat_map(|clients| System::PLOTTED.map(|it| it.with(*clients))),
             );
         }
         if self.has(Part::ReplicasPlot) {
@@ -379,18 +469,12 @@ impl Plan {
                 receipts,
                 reads,
                 load,
+                distant,
                 baseline,
             } = *case;
             (
-                reads,
-                puts,
-                clients,
-                replicas,
-                system as u8,
-                identities,
-                receipts,
-                load as u8,
-                baseline,
+                (distant, reads, puts, clients, replicas),
+                (system as u8, identities, receipts, load as u8, baseline),
             )
         });
         cases.dedup();
@@ -400,7 +484,7 @@ impl Plan {
     /// The cases whose ledgers grow, once each.
     pub(super) fn growth(&self) -> Vec<Case> {
         let baseline = self.baseline.iter().map(|_| System::Pbft.in_bulk().of_baseline());
-        let cases = baseline.chain(System::ALL.map(System::in_bulk));
+        let cases = baseline.chain(System::PLOTTED.map(System::in_bulk));
         cases.filter(|_| self.has(Part::GrowthPlot)).collect()
     }
 }

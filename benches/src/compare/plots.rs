@@ -33,9 +33,9 @@ fn latency(figures: &Figures) -> Option<String> {
         };
         runs.map(point).collect()
     };
-    let sides = System::ALL.map(runs);
+    let sides = System::PLOTTED.map(runs);
     let mut chart = curve(&sides)?;
-    for system in System::ALL.into_iter().filter(|it| !sides[*it as usize].is_empty()) {
+    for system in System::PLOTTED.into_iter().filter(|it| !sides[*it as usize].is_empty()) {
         chart.name(SIDES[system as usize], system.name());
     }
     Some(chart.file("Latency against throughput"))

@@ -6,7 +6,8 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::figures::{Figures, Growth, Run, Sample};
-use super::plan::{Case, LEASE_TTL, Metric, Part, Row, Sizes, System, VALUE_BYTES};
+use super::plan::{Case, GROWTH_VALUE_BYTES, LEASE_TTL, Metric, Part, Row, Sizes, VALUE_BYTES};
+use super::relay::DELAY;
 use super::usage::Usage;
 
 /// A row with its figures.
@@ -88,7 +89,7 @@ pub(super) fn markdown(figures: &Figures) -> String {
             usage(figures),
         ),
         (
-            "| as the ledger grows | keys at the end | first ten seconds | last ten seconds | ratio |",
+            "| as the ledger grows | keys at the end | on the way | first ten seconds | last ten seconds | ratio | longest wait | memory | start after a kill |",
             figures.growth.iter().filter_map(growth).collect(),
         ),
     ];
@@ -107,7 +108,7 @@ fn usage(figures: &Figures) -> String {
         };
         let (node, written) = (median(|it| it.node_us)?, median(|it| it.written_bytes)?);
         // Go moves its work from thread to thread.
-        let thread = if case.system == System::Etcd {
+        let thread = if case.system.protocol().is_none() {
             String::new()
         } else {
             median(|it| it.thread_us)? + " µs"
@@ -119,14 +120,23 @@ fn usage(figures: &Figures) -> String {
 }
 
 /// `None` if the first ten seconds overlap the last.
-fn growth(Growth { case, samples }: &Growth) -> Option<String> {
-    let seconds: f64 = samples.iter().map(|sample| sample.duration_s).sum();
-    let keys = thousands(samples.iter().map(|sample| sample.operations).sum());
+fn growth(growth: &Growth) -> Option<String> {
+    let Growth { case, samples, memory_bytes, restart_s } = growth;
     let (first, last) =
         (rate_of_ten_seconds(samples.iter()), rate_of_ten_seconds(samples.iter().rev()));
-    let [first, last, ratio] = [first, last, last / first].map(number);
-    (seconds >= 20.0)
-        .then(|| format!("| {case} | {keys} | {first} puts/s | {last} puts/s | {ratio} |\n"))
+    let cell = |value: Option<f64>, unit| value.map_or(String::new(), |it| number(it) + unit);
+    let cells = [
+        case.to_string(),
+        thousands(growth.keys()),
+        cell(Some(growth.keys() as f64 / growth.seconds()), " puts/s"),
+        cell(Some(first), " puts/s"),
+        cell(Some(last), " puts/s"),
+        number(last / first),
+        cell(samples.iter().map(|sample| sample.max_ms / 1e3).reduce(f64::max), " s"),
+        cell(memory_bytes.map(|bytes| bytes as f64 / 1e6), " MB"),
+        cell(*restart_s, " s"),
+    ];
+    (growth.seconds() >= 20.0).then(|| format!("| {} |\n", cells.join(" | ")))
 }
 
 fn rate_of_ten_seconds<'a>(mut samples: impl Iterator<Item = &'a Sample>) -> f64 {
@@ -164,6 +174,24 @@ fn conditions(figures: &Figures) -> Vec<String> {
             None => "etcd is not installed, so the rows that compare with it have only Conclave's figures.".to_owned(),
         },
     ];
+    if plan.has(Part::Cometbft) || plan.has(Part::Distant) {
+        sentences.push(match &figures.cometbft_version {
+            Some(version) => format!("CometBFT {version} had four validators, whose application keeps its keys in memory and checks no signatures."),
+            None => "CometBFT is not installed, so the rows that compare with it have only Conclave's figures.".to_owned(),
+        });
+    }
+    if plan.has(Part::Distant) {
+        sentences.push(format!(
+            "Distant hosts, the clients' too, were {} ms apart each way.",
+            DELAY.as_millis()
+        ));
+    }
+    if !figures.growth.is_empty() {
+        let order = plan.keys_order.name();
+        sentences.push(format!(
+            "Each ledger grew once, with {order} keys and values of {GROWTH_VALUE_BYTES} bytes."
+        ));
+    }
     sentences.extend(figures.build.iter().map(|build| format!("Conclave was the {build} build.")));
     sentences.extend(
         plan.baseline
@@ -205,9 +233,9 @@ fn coordination(figures: &Figures) -> impl Iterator<Item = String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::plan::{Load, Plan};
+    use super::super::plan::{Load, Plan, System};
     use super::*;
-    use conclave_client::cli::for_demo::Machine;
+    use conclave_client::cli::for_demo::{KeysOrder, Machine};
 
     fn figures(part: Part, runs: &[(Case, u32, f64)]) -> Figures {
         let (parts, replicas) = (vec![part], Vec::new());
@@ -219,9 +247,10 @@ mod tests {
             rounds: 3,
             warm_up_s: 1.0,
             duration_s: 4.0,
+            keys_order: KeysOrder::Random,
             baseline: None,
         };
-        let mut figures = Figures::new(plan, Machine::default(), None);
+        let mut figures = Figures::new(plan, Machine::default());
         for &(case, round, value) in runs {
             let sample =
                 Sample { ops_per_second: value, cpu_us_per_op: Some(value), ..Sample::default() };

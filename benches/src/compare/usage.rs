@@ -68,6 +68,16 @@ impl Readings {
     }
 }
 
+/// The most resident memory that one of these processes has had. Bytes.
+pub(super) fn peak_memory(processes: &[u32]) -> Option<u64> {
+    let peak = |process: &u32| {
+        let status = fs::read_to_string(format!("/proc/{process}/status")).ok()?;
+        let kib = status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;
+        Some(kib.trim_end_matches("kB").trim().parse::<u64>().ok()? << 10)
+    };
+    processes.iter().filter_map(peak).max()
+}
+
 impl Node {
     fn read(process: u32) -> Option<Self> {
         let threads = fs::read_dir(format!("/proc/{process}/task")).ok()?.flatten();

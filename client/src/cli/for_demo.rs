@@ -11,7 +11,7 @@ pub use super::bench::runner::machine::Machine;
 pub use super::bench::runner::statistics::{Spread, median_of, number};
 pub use super::bench::runner::testnet::{Measurement, Testnet};
 pub use super::bench::runner::{Runner, alternate};
-pub use super::bench::workload::Keys;
+pub use super::bench::workload::{Keys, KeysOrder};
 pub use super::cluster::network::Network;
 pub use super::cluster::node::{as_replica, find_program, run_node};
 pub use super::cluster::process::{Process, log_to};

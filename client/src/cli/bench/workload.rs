@@ -3,6 +3,7 @@
 use clap::{Args, ValueEnum};
 use conclave_consensus::execution::kv::{Operation, Transaction};
 use rand::{Rng as _, RngExt as _};
+use serde::{Deserialize, Serialize};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::history::Entry;
@@ -25,6 +26,12 @@ pub struct Keys {
 }
 
 impl Keys {
+    /// New keys in this order.
+    #[must_use]
+    pub fn in_order(order: KeysOrder) -> Self {
+        Self { order, overwrite: None }
+    }
+
     /// The options that select these keys, each after a space; defaults are left out.
     pub(super) fn options(self) -> String {
         let order = Some(self.order).filter(|order| *order != KeysOrder::default());
@@ -35,18 +42,21 @@ impl Keys {
 }
 
 /// The values of `--keys-order`.
-#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(super) enum KeysOrder {
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum KeysOrder {
     /// Each key sorts after the one before it
     #[default]
     Ascending,
-    /// Each key sorts anywhere among the others
+    /// Each key sorts anywhere among the others, also those of earlier runs
     Random,
 }
 
 impl KeysOrder {
     /// The name on the command line.
-    pub(super) fn name(self) -> &'static str {
+    #[must_use]
+    pub fn name(self) -> &'static str {
         match self {
             Self::Ascending => "ascending",
             Self::Random => "random",
@@ -140,7 +150,9 @@ impl Workload {
         // Keys have the same length in both orders, so that only the order differs between two runs.
         let name = match self.keys.order {
             KeysOrder::Ascending => format!("bench/{:016x}/{number:010}", self.run),
-            KeysOrder::Random => format!("bench/{:016x}/{:010x}", self.run, scatter(number)),
+            KeysOrder::Random => {
+                format!("bench/{:010x}/{:016x}", scatter(number.wrapping_add(self.run)), self.run)
+            }
         };
         [self.prefix.as_slice(), name.as_bytes()].concat()
     }
@@ -241,6 +253,15 @@ mod tests {
         let rises = random.windows(2).filter(|pair| pair[0] < pair[1]).count();
         assert!((4800..5200).contains(&rises), "{rises}");
         assert_eq!(std::collections::BTreeSet::from_iter(random).len(), 10_000);
+    }
+
+    #[test]
+    fn the_random_keys_of_two_runs_mix() {
+        let runs = [0, 1]
+            .map(|run| written(KeysOrder::Random, None).into_iter().map(move |key| (key, run)));
+        let all = Vec::from_iter(std::collections::BTreeSet::from_iter(runs.into_iter().flatten()));
+        let changes = all.windows(2).filter(|pair| pair[0].1 != pair[1].1).count();
+        assert!((9_000..11_000).contains(&changes), "{changes}");
     }
 
     #[test]

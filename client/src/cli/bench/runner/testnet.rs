@@ -3,9 +3,10 @@
 use conclave_client_lib::client::Client;
 use conclave_config::home::client_config::ClientHome;
 use conclave_config::home::consent_file::ConsentFile;
-use conclave_config::home::node_config::NodeConfig;
+use conclave_config::home::node_config::{NodeConfig, NodeHome};
 use conclave_config::{Algorithm, ExitCode};
 use conclave_consensus::common::version::ClusterVersion;
+use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -17,6 +18,7 @@ use crate::cli::bench::identities::spread;
 use crate::cli::bench::load::{Load, Measured, prepare};
 use crate::cli::bench::recorder::Recorder;
 use crate::cli::bench::usage::mean_bundle;
+use crate::cli::cluster::node::Node;
 use crate::cli::cluster::{Cluster, Shape};
 use crate::cli::output::Failure;
 
@@ -61,7 +63,7 @@ impl Testnet {
     }
 
     /// Makes the homes, which may be changed before [`Self::run`].
-    pub(in crate::cli::bench) fn make(
+    pub fn make(
         node: &Path,
         directory: TempDir,
         protocol: Algorithm,
@@ -74,9 +76,31 @@ impl Testnet {
         Ok(Self { metrics: metrics.collect::<Result<_, _>>()?, cluster, _directory: directory })
     }
 
+    /// Lets the replicas listen elsewhere, for peers and for clients. `back` returns that place for an address in the genesis.
+    pub fn listen_behind(
+        &self,
+        back: impl Fn(SocketAddr) -> Result<SocketAddr, Failure>,
+    ) -> Result<(), Failure> {
+        for node in &self.cluster.nodes {
+            let (home, file) = (NodeHome::load(&node.home)?, node.home.join("node.toml"));
+            let (peers, clients) = (back(home.listen_address)?, back(home.client_listen_address)?);
+            let lines =
+                format!("listen_address = '{peers}'\nclient_listen_address = '{clients}'\n");
+            let changed =
+                fs::read_to_string(&file).and_then(|text| fs::write(&file, lines + &text));
+            changed.map_err(|error| Failure::file("change", &file, &error))?;
+        }
+        Ok(())
+    }
+
+    /// Kills all replicas.
+    pub fn kill(&mut self) {
+        self.cluster.nodes.iter_mut().for_each(Node::kill);
+    }
+
     /// Starts the replicas. Waits until they have switched to their newest version, since a write costs something else
     /// before that, and until all of them vote.
-    pub(in crate::cli::bench) async fn run(&mut self) -> Result<(), Failure> {
+    pub async fn run(&mut self) -> Result<(), Failure> {
         self.cluster.run()?;
         let client = self.cluster.clients[0].clone();
         let consent = ConsentFile::of_home(&self.cluster.nodes[0].home)?;

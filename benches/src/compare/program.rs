@@ -1,0 +1,45 @@
+//! Finds and runs the programs of the sides.
+
+use conclave_client::cli::output::Failure;
+use conclave_config::ExitCode;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// The program of a side that may be left out.
+pub(super) struct Installed {
+    pub(super) path: PathBuf,
+    pub(super) version: String,
+}
+
+impl Installed {
+    /// The given program, which has to run, or else the one of this name if it is installed. `version` finds the version in
+    /// what the program prints for `argument`.
+    pub(super) fn find(
+        given: Option<&Path>,
+        name: &str,
+        argument: &str,
+        version: impl Fn(&str) -> Option<String>,
+    ) -> Result<Option<Self>, Failure> {
+        let path = given.unwrap_or(Path::new(name)).to_owned();
+        let output = match Command::new(&path).arg(argument).output() {
+            Ok(output) => output,
+            Err(_) if given.is_none() => return Ok(None),
+            Err(error) => return Err(Failure::file("run", &path, &error)),
+        };
+        let version = version(&String::from_utf8_lossy(&output.stdout)).ok_or_else(|| {
+            Failure::invalid(format!("`{} {argument}` names no version of {name}", path.display()))
+        })?;
+        Ok(Some(Self { path, version }))
+    }
+}
+
+/// Runs a command that has to succeed, and returns what it prints.
+pub(super) fn output_of(command: &mut Command) -> Result<String, Failure> {
+    let output = command.output();
+    let output =
+        output.map_err(|error| Failure::file("run", Path::new(command.get_program()), &error))?;
+    if !output.status.success() {
+        return Err(Failure::new(ExitCode::Error, String::from_utf8_lossy(&output.stderr).trim()));
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
