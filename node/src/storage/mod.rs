@@ -34,7 +34,7 @@
 mod cause;
 mod disk;
 mod families;
-mod known_keys;
+mod key_filter;
 mod layered;
 mod lengths;
 mod logging;
@@ -67,7 +67,7 @@ use conclave_consensus::execution::storage::{
 use conclave_crypto::PublicKey;
 use conclave_crypto::cpu_time::Purpose;
 use families::{Database, Families, Handle, existing_handle, facts_handle, table_handle};
-use known_keys::KnownKeys;
+use key_filter::KeyFilter;
 use logging::Logging;
 use parking_lot::{Mutex, RwLock};
 use reclaiming::Reclaimer;
@@ -173,7 +173,7 @@ pub struct RocksStorage {
     /// Small writes that wait. `None` in the journal, which keeps its own, and where nothing is written.
     behind: Option<RwLock<WriteBuffer>>,
     /// `None` where `behind` is.
-    known_keys: Option<KnownKeys>,
+    key_filter: Option<KeyFilter>,
     logging: Logging,
     /// Held by a flush and by the creation of a table, so that no flush leaves out a new table.
     tables: Mutex<()>,
@@ -207,7 +207,7 @@ impl RocksStorage {
     ) -> Self {
         let behind = (writable && kind == Kind::Ledger).then(RwLock::default);
         let (db, broken) = (Arc::new(db), OnceLock::new());
-        let known_keys = behind.is_some().then(|| KnownKeys::of(&db));
+        let key_filter = behind.is_some().then(|| KeyFilter::of(&db));
         let opened = Instant::now();
         let disk = LedgerDisk::default();
         let reclaimer = OnceLock::new();
@@ -221,7 +221,7 @@ impl RocksStorage {
             journal_number: OnceLock::new(),
             disk,
             behind,
-            known_keys,
+            key_filter,
             logging: Logging::default(),
             tables: Mutex::default(),
             broken,
@@ -541,8 +541,8 @@ impl TableReader for RocksStorage {
         look: &mut dyn FnMut(&[u8]),
     ) -> Result<(), StorageError> {
         let _time = Purpose::Storage.begin();
-        let known_keys = self.known_keys.as_ref().filter(|_| table == Table::Store);
-        if known_keys.is_some_and(|known| known.lacks(key)) {
+        let key_filter = self.key_filter.as_ref().filter(|_| table == Table::Store);
+        if key_filter.is_some_and(|filter| filter.lacks(key)) {
             return Ok(());
         }
         if let Some(behind) = &self.behind
@@ -554,7 +554,7 @@ impl TableReader for RocksStorage {
         let Some(handle) = existing_handle(&self.db, table)? else { return Ok(()) };
         match self.db.get_pinned_cf(&handle, key).map_err(|e| self.failed("read", &e))? {
             Some(value) => look(&value),
-            None => known_keys.into_iter().for_each(KnownKeys::count_miss),
+            None => key_filter.into_iter().for_each(KeyFilter::count_miss),
         }
         Ok(())
     }
@@ -617,7 +617,7 @@ impl Storage for RocksStorage {
 
     fn write(&self, batch: WriteBatch, durability: Durability) -> Result<(), StorageError> {
         self.create_tables(&batch)?;
-        self.known_keys.iter().for_each(|known| known.add(&batch));
+        self.key_filter.iter().for_each(|filter| filter.add(&batch));
         if let Some(behind) = &self.behind
             && WriteBuffer::takes(&batch, durability)
         {

@@ -27,16 +27,16 @@ const SETTINGS: [Setting; 17] = [
     ("http_address", quoted, |to, from| to.config.http_address = from.config.http_address),
     ("keep_hours", number, |to, from| to.config.keep = from.config.keep),
     ("snapshot_after_mb", number, |to, from| {
-        to.config.snapshot_after_mb = from.config.snapshot_after_mb
+        to.config.snapshot_after_mb = from.config.snapshot_after_mb;
     }),
     ("addresses", table, |to, from| to.config.addresses = from.config.addresses),
     ("log.format", quoted, |to, from| to.config.log_format = from.config.log_format),
     ("log.filter", quoted, |to, from| to.config.log_filter = from.config.log_filter),
     ("memory.block_cache_mb", number, |to, from| {
-        to.config.block_cache_mb = from.config.block_cache_mb
+        to.config.block_cache_mb = from.config.block_cache_mb;
     }),
     ("memory.write_buffer_mb", number, |to, from| {
-        to.config.write_buffer_mb = from.config.write_buffer_mb
+        to.config.write_buffer_mb = from.config.write_buffer_mb;
     }),
     ("memory.trie_cache_mb", number, |to, from| to.trie_cache_mb = from.trie_cache_mb),
     ("independent", boolean, |to, from| to.independent = from.independent),

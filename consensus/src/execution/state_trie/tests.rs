@@ -282,7 +282,7 @@ fn a_cached_node_is_not_used_once_the_stored_trie_has_changed_without_the_cache(
 }
 
 #[test]
-fn an_update_reads_the_top_node_and_what_the_cache_has_no_room_for() {
+fn an_update_reads_the_top_node_and_what_does_not_fit_the_cache() {
     let reads = |budget, is_warm| {
         let (storage, mut cache) = (CountingStorage::default(), NodeCache::new(budget));
         let rows = (0..5_000).map(|number| dirty(Table::Store, number, Some(b"old")));

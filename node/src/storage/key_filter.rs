@@ -3,9 +3,9 @@
 //! Every put first looks for its key. If keys are random, RocksDB asks the filters of a dozen files or more before it knows that
 //! one is new, which takes longer than the rest of the put's execution. One Bloom filter over all keys answers at once.
 //!
-//! The filter gets each key before RocksDB does. Keys that were there at the start have to be read, together with their
-//! values. So that waits until new keys have cost about as much, runs on a thread of its own, and the filter answers only
-//! afterwards. Removed keys stay in the filter until the next start; one that is too full only saves less.
+//! The filter gets each key before RocksDB does. It answers only after a thread has also added the keys that were there at the
+//! start. That thread has to read their values too, so it begins only when lookups of new keys have cost about as much.
+//! Removed keys stay in the filter until the next start. A filter that is too full saves less time, but is never wrong.
 
 use super::families::{Database, table_handle};
 use super::reclaiming::file_bytes;
@@ -24,7 +24,7 @@ const HASHES: u32 = 4;
 const BYTES_PER_MISS: u64 = 4 << 10;
 
 /// The keys that the store of one ledger may have.
-pub(super) struct KnownKeys {
+pub(super) struct KeyFilter {
     shared: Arc<Shared>,
     db: Arc<Database>,
     /// How often RocksDB was asked in vain, and at which count the older keys are read.
@@ -40,7 +40,7 @@ struct Shared {
     is_dropped: AtomicBool,
 }
 
-impl KnownKeys {
+impl KeyFilter {
     /// Begins with a ledger that was just opened, and that only this process writes.
     pub(super) fn of(db: &Arc<Database>) -> Self {
         let shared = Shared {
@@ -87,7 +87,7 @@ impl KnownKeys {
 }
 
 impl Shared {
-    /// An error leaves the filter incomplete. Whoever needs the damaged row reports it.
+    /// If a row cannot be read, the filter stays incomplete and lookups keep asking RocksDB, which reports the damage.
     fn read_all(&self, db: &Database) {
         let Ok(store) = table_handle(db, Table::Store) else { return };
         let mut options = super::options::range(None);
@@ -105,7 +105,7 @@ impl Shared {
     }
 }
 
-impl Drop for KnownKeys {
+impl Drop for KeyFilter {
     /// The database stays locked for as long as the thread has it.
     fn drop(&mut self) {
         self.shared.is_dropped.store(true, Ordering::Relaxed);
@@ -146,7 +146,7 @@ mod tests {
 
     /// Looks for new keys until the filter answers.
     fn await_filter(storage: &RocksStorage) {
-        while !storage.known_keys.as_ref().expect("a ledger").lacks(&u32::MAX.to_le_bytes()) {
+        while !storage.key_filter.as_ref().expect("a ledger").lacks(&u32::MAX.to_le_bytes()) {
             assert!(!has(storage, u32::MAX));
         }
     }
