@@ -112,7 +112,7 @@ bench:
 	$(ROCKSDB)
 	$(CARGO) bench --profile production --locked -p conclave-benches -- $(BENCH)
 
-## compare: Conclave beside etcd and CometBFT, if they are installed: tables and three plots, in about half an hour
+## compare: Conclave beside etcd and CometBFT, if they are installed: tables and three plots
 ifeq ($(strip $(COMPARE)),)
 compare: production
 	$(ROCKSDB)

@@ -7,6 +7,7 @@ use serde_json::json;
 use std::cell::Cell;
 use std::net::SocketAddr;
 
+use super::closed_loops;
 use super::figures::Sample;
 use super::grpc::Error;
 use super::http::Connection;
@@ -86,5 +87,5 @@ async fn run<C: AsyncFnMut(String) -> Result<(), Error>>(
             call(format!(r#"{{"transfer":{{"from":"acme","to":"globex/{to}","amount":1}}}}"#)).await
         }
     };
-    Sample::of_loops(callers.into_iter().map(client).collect(), loops).await
+    closed_loops::run(callers.into_iter().map(client).collect(), loops).await
 }

@@ -1,7 +1,7 @@
 //! Four validators of CometBFT with its built-in key-value application, under the same load as `conclave bench` makes.
 //!
 //! That application is the lightest there is: it keeps its keys in memory, checks no signature and computes no state root.
-//! The clients are spread over all validators, which is faster than calling one.
+//! The clients are spread over all validators.
 
 use conclave_client::cli::for_demo::{Loops, Network, Process, log_to};
 use conclave_client::cli::output::Failure;
@@ -19,6 +19,7 @@ use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 
 use super::POLL_INTERVAL;
+use super::closed_loops;
 use super::figures::Sample;
 use super::grpc::Error;
 use super::http::Connection;
@@ -63,7 +64,7 @@ const TUNED: &str = r#"
 /// Clients that do not wait send so many transactions in one request.
 const FLOOD_BATCH: u64 = 100;
 
-/// They pause while so many are not committed: more would only take CPU time from the agreement.
+/// They pause while so many are not committed, so that the mempool never fills.
 const FLOOD_AHEAD: u64 = 5_000;
 
 /// An installed CometBFT.
@@ -170,7 +171,7 @@ impl Cluster {
                 return self.flood(connections, next, loops).await;
             }
             let client = |mut connection| async move || commit(&mut connection, &next()).await;
-            Sample::of_loops(connections.into_iter().map(client).collect(), loops).await
+            closed_loops::run(connections.into_iter().map(client).collect(), loops).await
         };
         let measured = timeout(loops.warm_up + loops.duration + PATIENCE, run).await;
         measured.map_err(|_| failed("a request got no reply"))?.map_err(failed)

@@ -20,6 +20,7 @@ use tempfile::TempDir;
 use tokio::time::timeout;
 
 use super::POLL_INTERVAL;
+use super::closed_loops;
 use super::figures::Sample;
 use super::grpc::{Connection, Error};
 use super::plan::Case;
@@ -156,7 +157,7 @@ async fn run(server: SocketAddr, loops: &Loops) -> Result<Sample, Error> {
         }
     };
     let clients = connections.iter().cycle().take(loops.clients as usize).map(client);
-    Sample::of_loops(clients.collect(), loops).await
+    closed_loops::run(clients.collect(), loops).await
 }
 
 /// The puts of a load's transaction, as etcd takes them.

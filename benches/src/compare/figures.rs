@@ -1,16 +1,13 @@
 //! Everything that a comparison has measured, as `figures.json` keeps it.
 
-use conclave_client::cli::bench::recorder::{Ended, Recorder};
-use conclave_client::cli::for_demo::{BUILD, Loops, Machine, Measurement, number};
+use conclave_client::cli::bench::recorder::Recorder;
+use conclave_client::cli::for_demo::{BUILD, Machine, Measurement, number};
 use conclave_client::cli::output::Failure;
 use conclave_config::ExitCode;
-use futures_util::future::try_join_all;
 use serde::{Deserialize, Serialize};
-use std::cell::RefCell;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use super::grpc::Error;
 use super::plan::{Case, Plan};
 use super::usage::Usage;
 
@@ -22,8 +19,7 @@ pub(super) struct Sample {
     pub(super) ops_per_second: f64,
     pub(super) p50_ms: f64,
     pub(super) p99_ms: f64,
-    #[serde(default)]
-    pub(super) max_ms: f64,
+    pub(super) max_ms: Option<f64>,
     /// Transactions that failed.
     pub(super) errors: u64,
     /// CPU time of all replicas together; not measured for etcd.
@@ -52,34 +48,10 @@ impl Sample {
             ops_per_second: recorder.operations_per_second(),
             p50_ms: recorder.latencies().percentile_ms(50.0),
             p99_ms: recorder.latencies().percentile_ms(99.0),
-            max_ms: recorder.latencies().max_ms(),
+            max_ms: Some(recorder.latencies().max_ms()),
             errors: recorder.errors(),
             ..Self::default()
         })
-    }
-
-    /// Lets each client make one request after the other. One that fails ends the load.
-    pub(super) async fn of_loops<C: AsyncFnMut() -> Result<(), Error>>(
-        clients: Vec<C>,
-        loops: &Loops,
-    ) -> Result<Self, Error> {
-        let window = loops.window();
-        let recorder = RefCell::new(Recorder::new(window));
-        let repeat = async |mut request: C| {
-            while Instant::now() < window.end {
-                let start = Instant::now();
-                request().await?;
-                recorder.borrow_mut().record(
-                    start,
-                    Instant::now(),
-                    loops.puts.into(),
-                    Ended::Committed,
-                );
-            }
-            Ok::<_, Error>(())
-        };
-        try_join_all(clients.into_iter().map(repeat)).await?;
-        Ok(Self::of(&recorder.into_inner())?)
     }
 
     /// A load whose clients do not wait, and so know no latencies.

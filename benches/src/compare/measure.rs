@@ -38,7 +38,7 @@ impl Bench<'_> {
     /// Measures a new cluster once.
     pub(super) async fn run(&self, case: &Case) -> Result<Sample, Failure> {
         let cluster = self.start(case).await?;
-        let times = |seconds| Duration::from_secs_f64(seconds) * case.patience();
+        let times = |seconds| Duration::from_secs_f64(seconds) * case.duration_factor();
         let loops = case.loops(times(self.plan.warm_up_s), times(self.plan.duration_s));
         cluster.load(case.load, &loops, self.plan).await
     }

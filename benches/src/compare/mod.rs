@@ -7,6 +7,7 @@
 //! from which alone `table` and `plots` are made.
 
 mod calls;
+mod closed_loops;
 mod comet;
 mod conclave;
 mod coordination;
@@ -33,7 +34,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use figures::Figures;
 use measure::Bench;
-use plan::{Part, Plan, Sizes};
+use plan::{GROWTH_VALUE_BYTES, Part, Plan, Sizes};
 
 /// The file with every figure of every run.
 const FIGURES: &str = "figures.json";
@@ -136,6 +137,7 @@ async fn measure(arguments: &Arguments, runner: &Runner) -> Result<Figures, Fail
         duration_s: duration.as_secs_f64(),
         sizes: arguments.sizes,
         keys_order: arguments.keys_order,
+        growth_value_bytes: Some(GROWTH_VALUE_BYTES),
     };
     let bench = Bench {
         conclave: conclave::Programs::find()?,

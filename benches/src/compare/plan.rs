@@ -213,8 +213,8 @@ impl Case {
         Self { baseline: true, ..self }
     }
 
-    /// By how much its run is longer than others. A run needs many blocks, and these may take a second each.
-    pub(super) fn patience(&self) -> u32 {
+    /// How many times as long as others its run is. A run needs many blocks, and these may take a second each.
+    pub(super) fn duration_factor(&self) -> u32 {
         if self.system == System::CometDefaults || self.load == Load::Flood {
             return 3;
         }
@@ -301,7 +301,7 @@ impl Row {
 }
 
 impl Part {
-    /// None for a plot.
+    /// A plot has no rows.
     fn rows(self) -> Vec<Row> {
         use System::{Comet, CometDefaults, Etcd, Pbft, Raft, Tendermint};
         let row = |title: &str, metric, cases| {
@@ -432,6 +432,8 @@ pub(super) struct Plan {
     /// The order of the keys with which ledgers grow.
     #[serde(default)]
     pub(super) keys_order: KeysOrder,
+    /// The bytes of their values; `None` in the file of a release whose ledgers grew with [`VALUE_BYTES`].
+    pub(super) growth_value_bytes: Option<usize>,
     /// The version of the other build, if one is measured.
     pub(super) baseline: Option<String>,
 }
@@ -459,23 +461,9 @@ impl Plan {
         if self.has(Part::ReplicasPlot) {
             cases.extend(self.replicas.iter().copied().map(Case::of_replicas));
         }
-        cases.sort_by_key(|case| {
-            let Case {
-                system,
-                replicas,
-                clients,
-                puts,
-                identities,
-                receipts,
-                reads,
-                load,
-                distant,
-                baseline,
-            } = *case;
-            (
-                (distant, reads, puts, clients, replicas),
-                (system as u8, identities, receipts, load as u8, baseline),
-            )
+        cases.sort_by_key(|it| {
+            let load = (it.distant, it.reads, it.puts, it.clients, it.replicas);
+            (load, it.system as u8, it.identities, it.receipts, it.load as u8, it.baseline)
         });
         cases.dedup();
         cases

@@ -6,6 +6,7 @@
 
 use bytes::Bytes;
 use conclave_client::cli::output::Failure;
+use conclave_client::cli::proxy::behind;
 use conclave_config::ExitCode;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -26,8 +27,8 @@ pub(super) const DELAY: Duration = Duration::from_millis(25);
 /// The most bytes of one read, which is the largest datagram.
 const READ_BYTES: usize = 1 << 16;
 
-/// Reads under way in one direction; the next one waits.
-const UNDER_WAY_MAX: usize = 8_192;
+/// The most chunks in flight in one direction. Beyond that the relay stops reading.
+const IN_FLIGHT_MAX: usize = 8_192;
 
 /// The relays of one cluster, until this is dropped. They have a thread of their own, so that a busy load adds no delay.
 pub(super) struct Relays(Option<Runtime>);
@@ -65,17 +66,13 @@ impl Drop for Relays {
     }
 }
 
-fn behind(front: SocketAddr) -> SocketAddr {
-    SocketAddr::new(front.ip(), front.port() + 500)
-}
-
 fn failed(error: io::Error) -> Failure {
     Failure::new(ExitCode::Io, format!("cannot place a relay: {error}"))
 }
 
 /// One direction of a link: what is sent comes out in order, after the delay.
-fn line() -> (Sender, Receiver) {
-    let (sender, receiver) = mpsc::channel(UNDER_WAY_MAX);
+fn link() -> (Sender, Receiver) {
+    let (sender, receiver) = mpsc::channel(IN_FLIGHT_MAX);
     (Sender(sender), Receiver(receiver))
 }
 
@@ -113,7 +110,7 @@ async fn relay_connections(listener: std::net::TcpListener, back: SocketAddr) ->
 }
 
 fn relay_stream(mut from: OwnedReadHalf, mut to: OwnedWriteHalf) {
-    let (sender, mut receiver) = line();
+    let (sender, mut receiver) = link();
     tokio::spawn(async move {
         let mut buffer = vec![0; READ_BYTES];
         while let Ok(length @ 1..) = from.read(&mut buffer).await
@@ -137,8 +134,8 @@ async fn relay_datagrams(front: std::net::UdpSocket, back: SocketAddr) -> io::Re
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => {
                 let own = Arc::new(UdpSocket::bind((back.ip(), 0)).await?);
-                tokio::spawn(relay_replies(Arc::clone(&own), line_to(Arc::clone(&front), client)));
-                new.insert(line_to(own, back))
+                tokio::spawn(relay_replies(Arc::clone(&own), link_to(Arc::clone(&front), client)));
+                new.insert(link_to(own, back))
             }
         };
         to_server.send(&buffer[..length]).await?;
@@ -153,8 +150,8 @@ async fn relay_replies(socket: Arc<UdpSocket>, to_client: Sender) -> io::Result<
     }
 }
 
-fn line_to(socket: Arc<UdpSocket>, address: SocketAddr) -> Sender {
-    let (sender, mut receiver) = line();
+fn link_to(socket: Arc<UdpSocket>, address: SocketAddr) -> Sender {
+    let (sender, mut receiver) = link();
     tokio::spawn(async move {
         while let Some(bytes) = receiver.next().await {
             // A datagram that cannot be sent is lost, as on any network.

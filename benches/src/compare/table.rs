@@ -6,7 +6,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::figures::{Figures, Growth, Run, Sample};
-use super::plan::{Case, GROWTH_VALUE_BYTES, LEASE_TTL, Metric, Part, Row, Sizes, VALUE_BYTES};
+use super::plan::{Case, LEASE_TTL, Metric, Part, Row, Sizes, VALUE_BYTES};
 use super::relay::DELAY;
 use super::usage::Usage;
 
@@ -132,7 +132,7 @@ fn growth(growth: &Growth) -> Option<String> {
         cell(Some(first), " puts/s"),
         cell(Some(last), " puts/s"),
         number(last / first),
-        cell(samples.iter().map(|sample| sample.max_ms / 1e3).reduce(f64::max), " s"),
+        cell(samples.iter().filter_map(|sample| Some(sample.max_ms? / 1e3)).reduce(f64::max), " s"),
         cell(memory_bytes.map(|bytes| bytes as f64 / 1e6), " MB"),
         cell(*restart_s, " s"),
     ];
@@ -187,10 +187,10 @@ fn conditions(figures: &Figures) -> Vec<String> {
         ));
     }
     if !figures.growth.is_empty() {
-        let order = plan.keys_order.name();
-        sentences.push(format!(
-            "Each ledger grew once, with {order} keys and values of {GROWTH_VALUE_BYTES} bytes."
-        ));
+        let (order, bytes) =
+            (plan.keys_order.name(), plan.growth_value_bytes.unwrap_or(VALUE_BYTES));
+        sentences
+            .push(format!("Each ledger grew once, with {order} keys and values of {bytes} bytes."));
     }
     sentences.extend(figures.build.iter().map(|build| format!("Conclave was the {build} build.")));
     sentences.extend(
@@ -248,6 +248,7 @@ mod tests {
             warm_up_s: 1.0,
             duration_s: 4.0,
             keys_order: KeysOrder::Random,
+            growth_value_bytes: None,
             baseline: None,
         };
         let mut figures = Figures::new(plan, Machine::default());
@@ -283,6 +284,18 @@ mod tests {
         let text = markdown(&figures);
         assert!(text.contains("| 1.50 | 300 ms | 200 ms |"), "{text}");
         assert!(text.contains("got 2,500 puts a second of the 3,000"), "{text}");
+    }
+
+    #[test]
+    fn the_growth_of_an_earlier_release_keeps_its_conditions_and_gains_no_figure() {
+        let mut file = json!(figures(Part::GrowthPlot, &[]));
+        let plan = file["plan"].as_object_mut().expect("an object");
+        plan.retain(|key, _| !["keys_order", "growth_value_bytes"].contains(&key.as_str()));
+        let sample = json!({"operations": 2000, "duration_s": 20.0, "ops_per_second": 100.0, "p50_ms": 1.0, "p99_ms": 2.0, "errors": 0});
+        file["growth"] = json!([{"case": System::Pbft.in_bulk(), "samples": [sample]}]);
+        let text = markdown(&serde_json::from_value(file).expect("a file of release 0.5"));
+        assert!(text.contains("with ascending keys and values of 512 bytes"), "{text}");
+        assert!(text.contains("| 100 puts/s | 1.00 |  |  |  |"), "{text}");
     }
 
     #[test]

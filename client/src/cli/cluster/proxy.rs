@@ -234,9 +234,18 @@ impl Proxies {
 /// # Errors
 /// If its `node.toml` cannot be changed.
 pub fn listen_on(home: &Path, address: SocketAddr) -> Result<(), Failure> {
+    set_address(home, "listen_address", address)
+}
+
+/// Adds an address to the `node.toml` of this home.
+pub(in crate::cli) fn set_address(
+    home: &Path,
+    key: &str,
+    address: SocketAddr,
+) -> Result<(), Failure> {
     let path = home.join("node.toml");
     let text = fs::read_to_string(&path);
-    text.and_then(|text| fs::write(&path, format!("listen_address = \"{address}\"\n{text}")))
+    text.and_then(|text| fs::write(&path, format!("{key} = \"{address}\"\n{text}")))
         .map_err(|error| Failure::file("change", &path, &error))
 }
 

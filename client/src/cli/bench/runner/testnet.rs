@@ -6,7 +6,6 @@ use conclave_config::home::consent_file::ConsentFile;
 use conclave_config::home::node_config::{NodeConfig, NodeHome};
 use conclave_config::{Algorithm, ExitCode};
 use conclave_consensus::common::version::ClusterVersion;
-use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -19,6 +18,7 @@ use crate::cli::bench::load::{Load, Measured, prepare};
 use crate::cli::bench::recorder::Recorder;
 use crate::cli::bench::usage::mean_bundle;
 use crate::cli::cluster::node::Node;
+use crate::cli::cluster::proxy::{listen_on, set_address};
 use crate::cli::cluster::{Cluster, Shape};
 use crate::cli::output::Failure;
 
@@ -82,13 +82,9 @@ impl Testnet {
         back: impl Fn(SocketAddr) -> Result<SocketAddr, Failure>,
     ) -> Result<(), Failure> {
         for node in &self.cluster.nodes {
-            let (home, file) = (NodeHome::load(&node.home)?, node.home.join("node.toml"));
-            let (peers, clients) = (back(home.listen_address)?, back(home.client_listen_address)?);
-            let lines =
-                format!("listen_address = '{peers}'\nclient_listen_address = '{clients}'\n");
-            let changed =
-                fs::read_to_string(&file).and_then(|text| fs::write(&file, lines + &text));
-            changed.map_err(|error| Failure::file("change", &file, &error))?;
+            let home = NodeHome::load(&node.home)?;
+            listen_on(&node.home, back(home.listen_address)?)?;
+            set_address(&node.home, "client_listen_address", back(home.client_listen_address)?)?;
         }
         Ok(())
     }
