@@ -6,6 +6,9 @@ use super::statistics::{Spread, median_of};
 /// The numbers of clients that are measured for it.
 pub const CURVE_CLIENTS: [u32; 5] = [1, 4, 16, 64, 256];
 
+/// With more sides than this, only the dots of the first have labels.
+const LABELLED_SIDES_MAX: usize = 3;
+
 /// The figures of one run.
 #[derive(Clone, Copy, Debug)]
 #[doc(hidden)]
@@ -36,6 +39,11 @@ pub fn curve(sides: &[Vec<Point>]) -> Option<Chart> {
             points.iter().map(|point| (point.ops_per_second, y(point))).collect()
         };
         chart.line(&format!("{class} thin"), &line(|point| point.p99_ms));
+        // The lines of many sides lie close together, and their labels would cover each other.
+        if sides.len() > LABELLED_SIDES_MAX && class != SIDES[0] {
+            chart.series(class, &line(|point| point.p50_ms));
+            continue;
+        }
         chart.line(class, &line(|point| point.p50_ms));
         for point in points {
             chart.dot(class, (point.ops_per_second, point.p50_ms), &point.clients.to_string());

@@ -45,6 +45,18 @@ pub fn number(value: f64) -> String {
         _ if value >= 1000.0 => thousands(value.round() as u64),
         _ if value >= 100.0 => format!("{value:.0}"),
         _ if value >= 10.0 => format!("{value:.1}"),
+        _ if value > 0.0 && value < 0.01 => format!("{value:.4}"),
         _ => format!("{value:.2}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_small_ratio_is_not_shown_as_zero() {
+        assert_eq!(
+            [0.0, 0.0045, 0.25, 12.34].map(super::number),
+            ["0.00", "0.0045", "0.25", "12.3"]
+        );
     }
 }

@@ -157,6 +157,7 @@ pub(super) fn conditions(comparison: &Comparison) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::super::fixture::comparison;
+    use super::super::result::Turn;
     use super::*;
 
     #[test]
@@ -186,14 +187,18 @@ mod tests {
     }
 
     #[test]
-    fn every_plot_has_finite_numbers_and_all_sides() {
-        let page = html(&comparison());
+    fn every_plot_has_finite_numbers_and_all_six_sides() {
+        let mut comparison = comparison();
+        comparison.sides.extend_from_within(..);
+        let again = comparison.turns.clone().into_iter();
+        comparison.turns.extend(again.map(|turn| Turn { side: turn.side + 3, ..turn }));
+        let page = html(&comparison);
         let drawings: Vec<&str> =
             page.split("<svg ").skip(1).filter_map(|rest| rest.split("</svg>").next()).collect();
         assert_eq!(drawings.len(), 4);
         for drawing in drawings {
             assert!(!drawing.contains("NaN") && !drawing.contains("inf"), "{drawing}");
-            for side in &chart::SIDES[..3] {
+            for side in chart::SIDES {
                 let marks = ["line", "bar"].map(|mark| format!("class=\"{mark} {side}"));
                 assert!(marks.iter().any(|mark| drawing.contains(mark)), "{side}: {drawing}");
             }
