@@ -110,12 +110,15 @@ fn with_cometbft_each_of_its_rows_has_a_ratio() {
 #[test]
 fn between_distant_hosts_each_message_of_a_write_takes_its_time() {
     let out = TempDir::new().unwrap();
-    compare(&["PATH=/nonexistent"], out.path(), "--rounds 1 --duration 2s --only distant")
-        .succeeds();
+    compare(&[], out.path(), "--rounds 1 --duration 2s --only distant").succeeds();
     let rows = rows(out.path());
     // Request, reply, and three phases with PBFT or a round trip with Raft.
     for (row, messages) in [(1, 5.0), (7, 4.0)] {
         assert!(rows[row]["first"]["median"].as_f64() > Some(messages * 25.0), "{rows}");
+        match rows[row]["second"]["median"].as_f64() {
+            Some(latency_ms) => assert!(latency_ms > messages * 25.0, "{rows}"),
+            None => skipped("a distant side", "etcd or cometbft is not installed"),
+        }
     }
 }
 

@@ -65,7 +65,7 @@ const TUNED: &str = r#"
 const FLOOD_BATCH: u64 = 100;
 
 /// They pause while so many are not committed, so that the mempool never fills.
-const FLOOD_AHEAD: u64 = 5_000;
+pub(super) const FLOOD_AHEAD: u64 = 5_000;
 
 /// An installed CometBFT.
 pub(super) struct Program(pub(super) Installed);

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use std::path::Path;
 use std::time::Duration;
 
-use super::plan::{Case, Plan};
+use super::plan::{Case, Load, Plan, System};
 use super::usage::Usage;
 
 /// The result of one run. The fields up to `mean_bundle` are those of `conclave bench -w json`.
@@ -98,6 +98,10 @@ pub(super) struct Growth {
 }
 
 impl Growth {
+    pub(super) fn new(case: Case) -> Self {
+        Self { case, samples: Vec::new(), memory_bytes: None, restart_s: None }
+    }
+
     pub(super) fn seconds(&self) -> f64 {
         self.samples.iter().map(|sample| sample.duration_s).sum()
     }
@@ -159,6 +163,7 @@ impl Figures {
                 let (rate, p50) = (number(sample.ops_per_second), number(sample.p50_ms));
                 match sample.cores() {
                     Some(cores) => eprintln!("{} cores", number(cores)),
+                    None if case.load == Load::Flood => eprintln!("{rate}/s"),
                     None => eprintln!("{rate}/s, p50 {p50} ms"),
                 }
                 self.runs.push(Run { case, round, sample });
@@ -168,19 +173,36 @@ impl Figures {
     }
 
     /// As [`Self::add_run`], for a ledger that grew.
-    pub(super) fn add_growth(&mut self, case: Case, measured: Result<Growth, Failure>) {
-        match measured {
-            Ok(growth) => {
-                eprintln!("{} s", number(growth.seconds()));
-                self.growth.push(growth);
-            }
-            Err(failure) => self.add_failure(case, &failure),
+    pub(super) fn add_growth(&mut self, growth: Growth, ended: Result<(), Failure>) {
+        match ended {
+            Ok(()) => eprintln!("{} s", number(growth.seconds())),
+            Err(failure) => self.add_failure(growth.case, &failure),
+        }
+        if !growth.samples.is_empty() {
+            self.growth.push(growth);
         }
     }
 
     fn add_failure(&mut self, case: Case, failure: &Failure) {
         eprintln!("{failure}");
         self.failures.push(format!("{case}: {failure}"));
+    }
+
+    /// Whether the program of this case was installed.
+    pub(super) fn can_run(&self, case: &Case) -> bool {
+        match case.system {
+            System::Pbft | System::Tendermint | System::Raft => true,
+            System::Etcd => self.etcd_version.is_some(),
+            System::Comet | System::CometDefaults => self.cometbft_version.is_some(),
+        }
+    }
+
+    /// Whether each run of the plan has left figures or a failure.
+    pub(super) fn is_complete(&self) -> bool {
+        let count = |cases: Vec<Case>| cases.iter().filter(|case| self.can_run(case)).count();
+        let planned =
+            count(self.plan.cases()) * self.plan.rounds as usize + count(self.plan.growth());
+        self.runs.len() + self.growth.len() + self.failures.len() >= planned
     }
 
     /// The runs of this case, by round.

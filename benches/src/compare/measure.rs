@@ -1,11 +1,11 @@
 //! Measures a case on a cluster of its own, which is thrown away afterwards.
 
-use conclave_client::cli::for_demo::{Keys, Loops, Runner};
+use conclave_client::cli::for_demo::{Loops, Runner};
 use conclave_client::cli::output::Failure;
 use std::time::Duration;
 
 use super::figures::{Growth, Sample};
-use super::plan::{Case, GROWTH_VALUE_BYTES, Load, Plan, System};
+use super::plan::{Case, Load, Plan, System};
 use super::usage::{Readings, peak_memory};
 use super::{comet, conclave, etcd};
 
@@ -27,14 +27,6 @@ enum Cluster {
 }
 
 impl Bench<'_> {
-    pub(super) fn can_run(&self, case: &Case) -> bool {
-        match case.system {
-            System::Pbft | System::Tendermint | System::Raft => true,
-            System::Etcd => self.etcd.is_some(),
-            System::Comet | System::CometDefaults => self.comet.is_some(),
-        }
-    }
-
     /// Measures a new cluster once.
     pub(super) async fn run(&self, case: &Case) -> Result<Sample, Failure> {
         let cluster = self.start(case).await?;
@@ -43,16 +35,11 @@ impl Bench<'_> {
         cluster.load(case.load, &loops, self.plan).await
     }
 
-    /// Measures a new cluster again and again, until it holds this many keys.
-    pub(super) async fn grow(&self, case: &Case, keys: u64) -> Result<Growth, Failure> {
-        let mut cluster = self.start(case).await?;
-        let loops = Loops {
-            size: GROWTH_VALUE_BYTES,
-            keys: Keys::in_order(self.plan.keys_order),
-            ..case.loops(Duration::ZERO, Duration::from_secs_f64(self.plan.duration_s))
-        };
-        let mut growth =
-            Growth { case: *case, samples: Vec::new(), memory_bytes: None, restart_s: None };
+    /// Measures a new cluster again and again, until it holds this many keys. What was measured before a failure stays.
+    pub(super) async fn grow(&self, growth: &mut Growth, keys: u64) -> Result<(), Failure> {
+        let case = growth.case;
+        let mut cluster = self.start(&case).await?;
+        let loops = self.plan.growth_loops(&case);
         // The loop ends, since a run without a single put is a failure.
         while growth.keys() < keys {
             growth.samples.push(cluster.load(case.load, &loops, self.plan).await?);
@@ -61,7 +48,7 @@ impl Bench<'_> {
         if let Cluster::Conclave(cluster) = &mut cluster {
             growth.restart_s = Some(cluster.restart().await?.as_secs_f64());
         }
-        Ok(growth)
+        Ok(())
     }
 
     async fn start(&self, case: &Case) -> Result<Cluster, Failure> {

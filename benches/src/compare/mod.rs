@@ -32,9 +32,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 
-use figures::Figures;
+use figures::{Figures, Growth};
 use measure::Bench;
-use plan::{GROWTH_VALUE_BYTES, Part, Plan, Sizes};
+use plan::{Case, GROWTH_VALUE_BYTES, Part, Plan, Sizes, System};
 
 /// The file with every figure of every run.
 const FIGURES: &str = "figures.json";
@@ -154,18 +154,32 @@ async fn measure(arguments: &Arguments, runner: &Runner) -> Result<Figures, Fail
         ..Figures::new(plan.clone(), runner.machine())
     };
     write(&out.join(FIGURES), &figures.json())?;
-    let cases: Vec<_> = plan.cases().into_iter().filter(|case| bench.can_run(case)).collect();
+    let [cases, growing] = [plan.cases(), plan.growth()].map(|cases| runnable(cases, &figures));
     for (round, case) in alternate(&cases, *rounds) {
         eprint!("round {round} of {rounds}: {case}: ");
         figures.add_run(*case, round, bench.run(case).await);
         write(&out.join(FIGURES), &figures.json())?;
     }
-    for case in plan.growth().into_iter().filter(|case| bench.can_run(case)) {
+    for case in growing {
         eprint!("growth to {growth_keys} keys: {case}: ");
-        figures.add_growth(case, bench.grow(&case, *growth_keys).await);
+        let mut growth = Growth::new(case);
+        let ended = bench.grow(&mut growth, *growth_keys).await;
+        figures.add_growth(growth, ended);
         write(&out.join(FIGURES), &figures.json())?;
     }
     Ok(figures)
+}
+
+/// Leaves out the cases whose program is not installed, and says so.
+fn runnable(cases: Vec<Case>, figures: &Figures) -> Vec<Case> {
+    for (system, program) in [(System::Etcd, "etcd"), (System::Comet, "cometbft")] {
+        if cases.iter().any(|case| case.system == system && !figures.can_run(case)) {
+            eprintln!(
+                "note: {program} is not installed and is left out; --{program} names its program"
+            );
+        }
+    }
+    cases.into_iter().filter(|case| figures.can_run(case)).collect()
 }
 
 /// Runs the work until it ends or a signal drops it, which kills its clusters and removes their files.

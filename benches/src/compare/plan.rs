@@ -475,4 +475,11 @@ impl Plan {
         let cases = baseline.chain(System::PLOTTED.map(System::in_bulk));
         cases.filter(|_| self.has(Part::GrowthPlot)).collect()
     }
+
+    /// One of the runs that make a ledger grow.
+    pub(super) fn growth_loops(&self, case: &Case) -> Loops {
+        let loops = case.loops(Duration::ZERO, Duration::from_secs_f64(self.duration_s));
+        let size = self.growth_value_bytes.unwrap_or(VALUE_BYTES);
+        Loops { size, keys: Keys::in_order(self.keys_order), ..loops }
+    }
 }

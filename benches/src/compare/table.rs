@@ -5,6 +5,7 @@ use conclave_client::text::thousands;
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use super::comet::FLOOD_AHEAD;
 use super::figures::{Figures, Growth, Run, Sample};
 use super::plan::{Case, LEASE_TTL, Metric, Part, Row, Sizes, VALUE_BYTES};
 use super::relay::DELAY;
@@ -176,13 +177,19 @@ fn conditions(figures: &Figures) -> Vec<String> {
     ];
     if plan.has(Part::Cometbft) || plan.has(Part::Distant) {
         sentences.push(match &figures.cometbft_version {
-            Some(version) => format!("CometBFT {version} had four validators, whose application keeps its keys in memory and checks no signatures."),
+            Some(version) => format!("CometBFT {version} had four validators, tuned unless a row says otherwise, whose application keeps its keys in memory and checks no signatures."),
             None => "CometBFT is not installed, so the rows that compare with it have only Conclave's figures.".to_owned(),
         });
     }
+    if plan.has(Part::Cometbft) && figures.cometbft_version.is_some() {
+        sentences.push(format!(
+            "Its clients that do not wait kept up to {} transactions uncommitted; their runs, and those with its defaults, took three times as long.",
+            thousands(FLOOD_AHEAD)
+        ));
+    }
     if plan.has(Part::Distant) {
         sentences.push(format!(
-            "Distant hosts, the clients' too, were {} ms apart each way.",
+            "Distant hosts, the clients' too, were {} ms apart each way, so latency also limits the rate of their closed loops.",
             DELAY.as_millis()
         ));
     }
@@ -199,6 +206,9 @@ fn conditions(figures: &Figures) -> Vec<String> {
             .map(|version| format!("The baseline was {version}, with its own client.")),
     );
     sentences.extend(coordination(figures));
+    if !figures.is_complete() {
+        sentences.push("The comparison was interrupted, so runs are missing.".to_owned());
+    }
     let failed = figures.runs.iter().filter(|run| run.sample.errors > 0);
     sentences.extend(
         failed.map(|run| format!("{}: {} transactions failed.", run.case, run.sample.errors)),
@@ -235,7 +245,7 @@ fn coordination(figures: &Figures) -> impl Iterator<Item = String> {
 mod tests {
     use super::super::plan::{Load, Plan, System};
     use super::*;
-    use conclave_client::cli::for_demo::{KeysOrder, Machine};
+    use conclave_client::cli::for_demo::{Keys, KeysOrder, Machine};
 
     fn figures(part: Part, runs: &[(Case, u32, f64)]) -> Figures {
         let (parts, replicas) = (vec![part], Vec::new());
@@ -296,6 +306,26 @@ mod tests {
         let text = markdown(&serde_json::from_value(file).expect("a file of release 0.5"));
         assert!(text.contains("with ascending keys and values of 512 bytes"), "{text}");
         assert!(text.contains("| 100 puts/s | 1.00 |  |  |  |"), "{text}");
+    }
+
+    #[test]
+    fn a_ledger_grows_with_the_keys_and_values_that_the_conditions_name() {
+        let mut figures = figures(Part::GrowthPlot, &[]);
+        figures.plan.growth_value_bytes = Some(64);
+        let case = System::Pbft.in_bulk();
+        figures.growth.push(Growth::new(case));
+        assert!(markdown(&figures).contains("with random keys and values of 64 bytes"));
+        let loops = figures.plan.growth_loops(&case);
+        assert_eq!((loops.keys, loops.size), (Keys::in_order(KeysOrder::Random), 64));
+    }
+
+    #[test]
+    fn missing_runs_are_named_unless_their_program_is_not_installed() {
+        let runs = [1, 2, 3].map(|round| (System::Pbft.with(256), round, 900.0));
+        let mut figures = figures(Part::Puts, &runs);
+        assert!(!markdown(&figures).contains("interrupted"));
+        figures.etcd_version = Some("3.4".to_owned());
+        assert!(markdown(&figures).contains("interrupted"));
     }
 
     #[test]
