@@ -117,7 +117,7 @@ ifeq ($(strip $(COMPARE)),)
 compare: production
 	$(ROCKSDB)
 	$(CARGO) build --profile production --locked --workspace --bin conclave-bank-node
-	exec "$(PRODUCTION)/conclave-compare" --out "$(TARGET)/compare" $(MEASURE)
+	exec .ci/tools run "$(PRODUCTION)/conclave-compare" --out "$(TARGET)/compare" $(MEASURE)
 else
 compare: protocols
 endif

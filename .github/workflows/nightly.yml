@@ -28,6 +28,11 @@ jobs:
         with:
           # `make test-long` compares the libraries with those of the last release.
           fetch-depth: 0
+      # It also builds CometBFT.
+      - uses: actions/setup-go@v5
+        with:
+          go-version: stable
+          cache: false
       # The checkout belongs to another user than the container's.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: make ${{ matrix.target }}
