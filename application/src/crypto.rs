@@ -1,5 +1,5 @@
-//! SHA-256 and Ed25519. A module has the replica compute them, for a small part of the fuel that its own code would take. That
-//! needs cluster version 4.
+//! SHA-256 and Ed25519. In a module, the replica computes them, which costs a small fraction of the fuel that the module's own
+//! code would use. That needs cluster version 4.
 
 /// The SHA-256 of these bytes.
 #[must_use]

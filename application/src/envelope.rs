@@ -1,4 +1,4 @@
-//! Inputs that only chosen organizations can read, and that their sender can later open to all.
+//! Inputs that only chosen organizations can read, and that their sender can later reveal to everybody.
 
 use crate::crypto::sha256;
 use crate::{Caller, Refused};
@@ -30,7 +30,7 @@ pub struct Envelope {
     pub sealed: String,
 }
 
-/// The value of an [`Envelope`] with the proof, as `conclave sealed open --disclose` prints it.
+/// The plaintext of an [`Envelope`] with the proof that it belongs to that envelope, as `conclave sealed open --disclose` prints it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
@@ -61,7 +61,7 @@ impl Envelope {
     /// The value to which this envelope commits.
     ///
     /// # Errors
-    /// If this is not its opening, or the value is not a `T`.
+    /// If the opening does not belong to this envelope, or the value is not a `T`.
     pub fn open<T: DeserializeOwned>(&self, opening: &Opening) -> Result<T, Refused> {
         let commitment = self.commitment()?;
         if from_hex(&opening.blinding)

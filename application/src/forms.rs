@@ -8,11 +8,11 @@ use serde::{Deserialize, Serialize};
 /// sample's values has none.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Forms {
-    /// Of the setup.
+    /// Samples of the setup.
     pub setup: Vec<String>,
-    /// Of calls.
+    /// Samples of calls.
     pub calls: Vec<String>,
-    /// Of queries.
+    /// Samples of queries.
     pub queries: Vec<String>,
 }
 

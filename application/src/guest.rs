@@ -1,4 +1,4 @@
-//! The side of a module: what [`module!`](crate::module) exports as `run`.
+//! The code inside a module: what [`module!`](crate::module) exports as `run`.
 
 use crate::forms::{Forms, Input, explain};
 use crate::interface::{argument, kind, number, status};

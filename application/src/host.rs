@@ -1,4 +1,4 @@
-//! The side of those who run applications: replicas, the simulator and the [`Sandbox`](crate::Sandbox).
+//! The interface for hosts, which run applications: replicas, the simulator and the [`Sandbox`](crate::Sandbox).
 //!
 //! [`Code`] is an application without its types, a function from JSON and [`Rows`] to a [`Run`]. So a host is compiled
 //! once, whatever applications it will run.
@@ -17,8 +17,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 /// The most bytes of a run's reply, writes and events together, so that its result fits into a frame.
 const RESULT_BYTES_MAX: usize = (4 << 20) - (4 << 10);
 
-/// Each row of a result counts so many further bytes, for the longest prefix and the lengths. An event counts them twice,
-/// because the replica adds its caller.
+/// The overhead that each row adds to the size of a result, for the longest prefix and the length fields. An event adds it twice,
+/// because the replica also records the caller.
 const ROW_BYTES: usize = 620;
 
 thread_local! {
@@ -36,7 +36,7 @@ pub struct Run {
     pub fuel: u64,
 }
 
-/// As [`Run`], with the events and the words of a panic.
+/// As [`Run`], with the events and the message of a panic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Report {
@@ -46,7 +46,7 @@ pub struct Report {
     pub events: Vec<Emitted>,
     /// The number of earlier events to remove, the oldest first.
     pub forgotten: u64,
-    /// The code's words on a panic or a malformed input. No ledger records them.
+    /// The message of a panic, or the reason why the input is malformed. The ledger does not record it.
     pub remark: String,
 }
 
@@ -84,7 +84,7 @@ impl Code {
         self.report(rows, environment, what.into()).run
     }
 
-    /// As [`Self::run`], for any function and with all that it leaves.
+    /// As [`Self::run`], but for any function, and with the events and the message of a panic.
     #[must_use]
     pub fn report(&self, rows: &dyn Rows, environment: Environment, what: Function<'_>) -> Report {
         let mut remark = String::new();

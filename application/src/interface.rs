@@ -12,7 +12,7 @@ pub mod kind {
     pub const CHECK: u32 = 3;
     /// Replies with the application's [`Forms`](crate::Forms).
     pub const FORMS: u32 = 4;
-    /// Added to one of the first three kinds: only reads the input, and says why it is malformed.
+    /// An offset for the first three kinds. The run then only parses the input, and says why it is malformed.
     pub const EXPLAIN: u32 = 5;
     /// Runs `configure`.
     pub const CONFIGURE: u32 = 8;
@@ -56,6 +56,7 @@ pub mod status {
     pub const MALFORMED: u32 = 2;
     /// The application panicked. The ledger does not record the text.
     pub const PANICKED: u32 = 3;
-    /// `configure` has succeeded. A module that does not know that kind may take it for another, but never says this.
+    /// `configure` has succeeded. A module that predates `configure` may mistake that kind of run for another, but never returns
+    /// this status.
     pub const CONFIGURED: u32 = 4;
 }

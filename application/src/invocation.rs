@@ -1,4 +1,4 @@
-//! An application's functions with JSON for their types, for native code and modules alike.
+//! An application's functions with JSON in place of their types, for native code and modules alike.
 
 use crate::{Application, Caller, Refused, State};
 use serde::Serialize;
@@ -17,11 +17,11 @@ pub enum Invocation<'a> {
     Check,
 }
 
-/// As [`Invocation`], with the functions that came later.
+/// An [`Invocation`] or `configure`.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub enum Function<'a> {
-    /// One of the first four.
+    /// `deploy`, `call`, `query` or `check`.
     Invoke(Invocation<'a>),
     /// `configure`, with the setup.
     Configure(&'a str),
@@ -37,7 +37,7 @@ pub enum Fault {
     Malformed,
     /// The application panicked.
     Panicked,
-    /// The fuel did not suffice.
+    /// The run used up its fuel.
     OutOfFuel,
 }
 

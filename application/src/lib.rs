@@ -1,10 +1,10 @@
 //! The interface of applications: rules of your own that every replica of a Conclave cluster enforces.
 //!
-//! An [`Application`] owns the keys under one prefix of the store, and only its code changes them. That code sees them
-//! through a [`State`], learns from a [`Caller`] who asks, and may end with [`Refused`], in which case nothing changes.
-//! A [`Table`] keeps rows with indexes, and an [`Envelope`] is an input that only chosen organizations can read.
-//! A [`Sandbox`] runs it in a unit test. [`module!`] makes it a WebAssembly module, and [`applications!`] lists it as
-//! native code for `conclave_node::main`.
+//! An [`Application`] owns the keys under one prefix of the store, and only its code changes them. That code reads and writes the
+//! keys through a [`State`], and a [`Caller`] tells it who sent the call. If it returns [`Refused`], nothing changes. A [`Table`]
+//! keeps rows with indexes, and an [`Envelope`] is an input that only chosen organizations can read. A [`Sandbox`] runs an
+//! application in a unit test. [`module!`] makes it a WebAssembly module, and [`applications!`] lists it as native code for
+//! `conclave_node::main`.
 //!
 //! The code has to be deterministic: given the same state and call, every replica must write the same rows and give the
 //! same reply. So it reads no clock, file, network or random number, keeps nothing outside its state, and never
@@ -116,17 +116,19 @@ macro_rules! module {
 
 /// One version of an application.
 ///
-/// Once a version is deployed, its behaviour must never change, down to the words of a refusal: an audit executes its
+/// Once a version is deployed, its behaviour must never change, down to the text of a refusal: an audit executes its
 /// calls again. A change is a new type with the same name and a higher version.
 pub trait Application {
     /// The name by which clients call it: at most 64 of the characters `a-z`, `0-9`, `-` and `_`.
     const NAME: &str;
     /// Its version. An upgrade needs a higher one.
     const VERSION: u32;
-    /// The texts that make up this version, as in `&[include_str!("lib.rs")]`. From cluster version 3 on, the owners
-    /// vote on their digest, and a replica whose build has other texts does not run it. So these files must never change
-    /// once the version is deployed. The digest does not cover what they do not hold, such as dependencies. A module needs none,
-    /// since the owners vote on its bytes.
+    /// The source files of this version, as in `&[include_str!("lib.rs")]`. Only native code needs them, since the owners vote on
+    /// the bytes of a module.
+    ///
+    /// From cluster version 3 on, the owners vote on the digest of these files, and a replica that was built from different ones
+    /// does not run the application. So the files must never change once the version is deployed. The digest covers nothing else,
+    /// not even dependencies.
     const SOURCE: &[&str] = &[];
     /// The settings that a proposal to deploy or configure it carries.
     type Setup: Json;
@@ -181,7 +183,7 @@ pub trait Application {
     }
 }
 
-/// A type that travels as JSON.
+/// A type that can be encoded as JSON and decoded again.
 pub trait Json: Serialize + DeserializeOwned {}
 
 impl<T: Serialize + DeserializeOwned> Json for T {}
@@ -192,7 +194,7 @@ impl<T: Serialize + DeserializeOwned> Json for T {}
 pub struct Caller {
     /// Its Ed25519 public key.
     pub key: [u8; 32],
-    /// Its organization. The name of a removed organization never returns.
+    /// Its organization. The name of a removed organization is never reused.
     pub organization: String,
     /// Its role, which its own organization gave it.
     pub role: Role,
@@ -223,7 +225,7 @@ pub enum Role {
 pub struct Refused(String);
 
 impl Refused {
-    /// The most bytes of a reason.
+    /// The maximum length of a reason, in bytes.
     pub const BYTES_MAX: usize = 256;
 
     /// A refusal for this reason, cut to [`Self::BYTES_MAX`].

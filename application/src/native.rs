@@ -5,8 +5,8 @@ use std::panic::catch_unwind;
 
 /// Lists the applications of a program, as in `applications![BankV1, BankV2, Custody]`.
 ///
-/// Keep every version that was ever deployed in the list: an audit of the ledger needs it. A program that aborts on a
-/// panic does not compile, since one call could then stop all replicas.
+/// Keep every version that was ever deployed in the list: an audit of the ledger needs it. The macro does not compile with
+/// `panic = "abort"`, since one call could then stop all replicas.
 #[macro_export]
 macro_rules! applications {
     ($($application:ty),* $(,)?) => {{

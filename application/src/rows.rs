@@ -18,7 +18,7 @@ pub struct Emitted {
     pub data: String,
 }
 
-/// A function that is shown keys and values until it breaks off.
+/// A function that is called with each key and value until it returns `ControlFlow::Break`.
 pub type Visitor<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>;
 
 /// The state before a run. Keys are relative to the application's prefix.
@@ -31,7 +31,7 @@ pub trait Rows {
     /// When the storage fails.
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Refused>;
 
-    /// Shows the rows from `from` on and below `to` in the order of their keys. `to` lies above `from`.
+    /// Calls `visitor` for each row in `from..to`, in key order. `to` is greater than `from`.
     ///
     /// # Errors
     /// When the storage fails.

@@ -8,7 +8,7 @@ use serde::de::{
 use std::cell::Cell;
 use std::iter::repeat_n;
 
-/// From this depth on, lists and options are empty. Twice as deep a recursive type is given up.
+/// From this depth on, lists and options are empty. At twice this depth, sampling a recursive type fails.
 const DEPTH: usize = 6;
 
 /// A value as JSON for each variant of the type's first enum. Further enums have their first variant.

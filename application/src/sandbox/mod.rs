@@ -16,7 +16,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 pub(crate) use memory::Memory;
 
-/// How often everything is run. Two runs would iterate over a `HashMap` of two entries alike in half of all tests.
+/// How often each function is run. Two runs are not enough: half of the time, they iterate over a `HashMap` of two entries in the
+/// same order.
 const RUNS: usize = 16;
 
 /// The first block, and the limits that a cluster has by default.
@@ -40,7 +41,7 @@ pub struct Sandbox<A> {
     application: PhantomData<A>,
 }
 
-/// All that outlasts an upgrade.
+/// The state that survives an upgrade.
 struct Ledger {
     memory: Memory,
     events: Vec<Emitted>,
@@ -54,8 +55,8 @@ enum Runner {
 }
 
 impl<A: Application> Sandbox<A> {
-    /// Builds the project that is being tested, and deploys its module in a cluster of these organizations. So fuel, memory and
-    /// stack are those that replicas give it.
+    /// Builds the project that is being tested, and deploys its module in a cluster of these organizations. The module gets the
+    /// same fuel, memory and stack as on a replica.
     ///
     /// The module runs in a process of `conclave`, which has to be on the `PATH` or be named by the variable `CONCLAVE`.
     ///
@@ -167,7 +168,7 @@ impl<A: Application> Sandbox<A> {
         self.fuel.load(Ordering::Relaxed)
     }
 
-    /// Lets time pass, which otherwise stands still.
+    /// Advances the ledger's time, which does not move by itself.
     pub fn advance_time(&mut self, milliseconds: u64) {
         self.ledger.environment.time_ms += milliseconds;
     }
@@ -207,7 +208,7 @@ impl<A: Application> Sandbox<A> {
         Ok(reply)
     }
 
-    /// Returns the reply of a run that succeeds, and all else that it leaves.
+    /// Returns the reply of a run that succeeds, and its full report.
     fn run(&self, what: Function<'_>) -> Result<(String, Report), Refused> {
         let (report, remark) = match &*self.runner {
             Runner::Here(program, fuel) => (self.run_repeatedly(&**program, *fuel, what), None),

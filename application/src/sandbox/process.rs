@@ -1,7 +1,7 @@
 //! A module in a process of `conclave`, so that a project's tests need not compile an interpreter.
 //!
-//! The two sides exchange lines of JSON, and each keeps a copy of the rows. A project has its own copy of this file, which any
-//! later `conclave` has to serve. So fields are only ever added, with a default.
+//! The two sides exchange lines of JSON, and each keeps a copy of the rows. A project has its own copy of this file, which every
+//! later release of `conclave` has to support. So fields are only ever added, with a default.
 
 use super::{FIRST, Memory};
 use crate::host::{Emitted, Environment, Fault, Function, Invocation, Program, Report, Run};
@@ -56,7 +56,7 @@ enum End {
     OutOfFuel,
 }
 
-/// The side of the tests. The process ends with it.
+/// The tests' handle on the process. Dropping it ends the process.
 pub(super) struct Process {
     child: Child,
     pipes: Mutex<(ChildStdin, BufReader<ChildStdout>)>,

@@ -1,6 +1,6 @@
 //! An application's view of its rows.
 //!
-//! The refusals of this module become part of the ledger, so their words never change. For the same reason none of them
+//! The refusals of this module become part of the ledger, so their texts never change. For the same reason none of them
 //! quotes an error of `serde_json`, whose releases word errors differently.
 
 #[cfg(target_arch = "wasm32")]
@@ -94,7 +94,7 @@ impl State<'_> {
         decode_all(self.range_bytes(from.as_bytes(), to.map(str::as_bytes), limit)?)
     }
 
-    /// The first `limit` rows from the key `from` on and below `to`, in the order of their keys. Without `to` the range
+    /// The first `limit` rows in `from..to`, in key order. Without `to` the range
     /// ends with the application's last row.
     ///
     /// # Errors
@@ -108,7 +108,7 @@ impl State<'_> {
         self.0.range(from, to, limit)
     }
 
-    /// Emits an event, which consumers get in order and without gaps. Like a write, it counts only if the run succeeds. The
+    /// Emits an event, which consumers get in order and without gaps. Like a write, it takes effect only if the run succeeds. The
     /// replica adds the caller, the time and the position. Only a module can emit, from cluster version 4 on.
     ///
     /// # Errors
@@ -120,8 +120,8 @@ impl State<'_> {
         self.0.emit(kind, &data)
     }
 
-    /// Removes up to `count` of the events of earlier runs, the oldest first. Nothing else removes any. A consumer that has
-    /// not read them yet gets an error.
+    /// Removes up to `count` of the events of earlier runs, the oldest first. This is the only way to remove events. A consumer
+    /// that has not read them yet gets an error.
     ///
     /// # Errors
     /// When no fuel is left. It costs as much as `count` deletes.
@@ -135,9 +135,8 @@ impl State<'_> {
         self.0.height()
     }
 
-    /// The time of that block, milliseconds since 1970. It never goes back. The block's proposer chose it, so it is only
-    /// as exact as the cluster's limit `clock_window_ms` demands. A query that is not ordered gets its client's time, if
-    /// that is later.
+    /// The time of that block, milliseconds since 1970. It never goes back. The block's proposer chose it, so it is only accurate
+    /// to within the cluster's limit `clock_window_ms`. An unordered query sees its client's time instead, if that is later.
     #[must_use]
     pub fn time_ms(&self) -> u64 {
         self.0.time_ms()
@@ -149,8 +148,8 @@ impl State<'_> {
         self.0.is_organization(name)
     }
 
-    /// Pays for work that touches no row. Nothing else ends a long computation of native code, so a loop whose length a
-    /// caller chooses should call this in each round. In a module it does nothing, since all its work is counted.
+    /// Charges fuel for work that touches no row. Nothing else can stop a long computation in native code, so call this in each
+    /// iteration of a loop whose length the caller controls. In a module it does nothing, since all its work is counted.
     ///
     /// # Errors
     /// When no fuel is left.

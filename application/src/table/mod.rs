@@ -16,13 +16,15 @@ pub use page::Page;
 use crate::state::decode;
 use crate::{Json, Refused, State};
 
-/// The most bytes of an id, and of a text in an index with its escapes. So a row that was stored fits into any later index.
+/// The maximum length of an id, and of an escaped text in an index, in bytes. It ensures that a stored row fits into any index
+/// that is added later.
 const TEXT_BYTES_MAX: usize = 256;
 
-/// The name of an index, and the function that gives a row's value in it. A row without a value is left out. So is one with a
-/// text of more than 256 bytes, where `%` and `/` count three, and [`Table::page`] refuses such a text.
+/// The name of an index, and the function that gives a row's value in it. The index leaves out a row if the function returns
+/// `None`, or a text of more than 256 bytes (`%` and `/` count as three bytes each). [`Table::page`] refuses to look up such a
+/// text.
 ///
-/// Entries are stored, so an index whose function changes needs a new name.
+/// The entries of an index are stored, so give the index a new name whenever you change its function.
 pub type Index<T> = (&'static str, fn(&T) -> Option<IndexValue>);
 
 /// A row's value in an index: a text or a number. Make it with `into()`.
@@ -60,7 +62,7 @@ impl<T: Json> Table<T> {
     /// A table with these indexes. [`Self::reindex`] builds them, so call that in `deploy`.
     ///
     /// # Panics
-    /// If a name has a `/`, or two indexes have the same one. In a constant that is an error of compilation.
+    /// If a name has a `/`, or two indexes have the same one. In a constant that is a compile error.
     #[must_use]
     pub const fn new(name: &'static str, indexes: &'static [Index<T>]) -> Self {
         assert!(!has_slash(name), "the name of a table has no /");

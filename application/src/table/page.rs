@@ -1,4 +1,4 @@
-//! Reading the rows of a table by an index. Parsing would take most of a query's fuel, so a page only copies them.
+//! Reading the rows of a table by an index. Parsing would take most of a query's fuel, so a page only copies the rows.
 
 use super::{IndexValue, Table, end_of, successor};
 use crate::state::decode;

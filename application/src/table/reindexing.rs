@@ -21,10 +21,10 @@ struct Progress {
 }
 
 impl<T: Json> Table<T> {
-    /// Brings the stored indexes up to those of this table, and returns whether it has finished. It handles at most `limit` rows,
-    /// and remembers its place, so a large table takes several calls. Each version's `deploy` has to make the first.
+    /// Updates the stored indexes to match this table, and returns whether it has finished. It handles at most `limit` rows and
+    /// remembers its place, so a large table takes several calls. Each version's `deploy` has to make the first call.
     ///
-    /// While it builds a new index, it also writes each row again as `T` has it now. That is how rows get a new field with a
+    /// While it builds a new index, it also rewrites each row in the current format of `T`. That is how rows get a new field with a
     /// default.
     ///
     /// # Errors
@@ -35,7 +35,7 @@ impl<T: Json> Table<T> {
         for list in [&mut progress.built, &mut progress.building] {
             progress.dropped.extend(list.extract_if(.., |name| !is_declared(name)));
         }
-        // An index that returns has missed changes, so its old entries go first.
+        // An index that was dropped and added again has missed changes, so its old entries are removed first.
         while let Some(index) = progress.dropped.last()
             && self.remove_entries(state, index, &mut limit)?
         {
@@ -52,7 +52,7 @@ impl<T: Json> Table<T> {
                 progress.after = None;
             }
         } else {
-            // Changes have given these entries already, which go if a later version drops them.
+            // Writes already add entries to these indexes. Record them, so that a later version that drops one removes its entries.
             (progress.building, progress.after) = (missing, None);
         }
         state.put(&self.progress_key(), &progress)?;
