@@ -1,6 +1,6 @@
 //! The programs `conclave-demo` and `conclave-compare`, and the end-to-end tests, share these items with the commands.
 //!
-//! These items are public only because Cargo compiles a program as a crate of its own. They are no part of the
+//! These items are public only because Cargo compiles a program as a crate of its own. They are not part of the
 //! library's interface, and any release may change them.
 
 pub use super::bench::profile::{BUILD, note_build};

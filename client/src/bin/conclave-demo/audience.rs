@@ -188,7 +188,8 @@ impl Audience {
         // A replica that does not lead proposes no batches, so it lies about checkpoints.
         node.arguments = if leads { Vec::new() } else { vec!["--attack", "checkpoints"] };
         node.start()?;
-        // The pause lasts until it votes again, which it cannot while the audience keeps too many others away.
+        // Writes stay paused until the replica votes again. The wait is limited, because the replica cannot vote while the
+        // audience keeps too many others down.
         let votes = self
             .cluster
             .until("the traitor to vote", |rows| rows[id].as_ref()?.engine.normal.then_some(()));

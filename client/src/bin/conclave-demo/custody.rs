@@ -1,4 +1,4 @@
-//! The steps in which the organizations vote the rules of `examples/custody` into force, and these decide who gets a
+//! The steps in which the organizations deploy `examples/custody` by vote, and its rules then decide who gets a
 //! shipment.
 
 use conclave_client::cli::for_demo::{Cluster, check_receipt};

@@ -233,7 +233,7 @@ impl Story {
                 (usize::from(leads.0) == liar && others + 1 == rows.len()).then_some(())
             })
             .await?;
-        // A new client believes the replica that claims the newest term.
+        // A new client trusts the replica that claims the newest term.
         let client = cluster.new_client(1)?;
         let load = Writers::start(&client, keys);
         self.stage.waiting("32 writers believe it");

@@ -13,7 +13,7 @@ use super::story::{ORGANIZATIONS, Story, wrong};
 const PREFIX: &str = "deals/";
 const PRICE: &str = "EUR 41,037.50";
 
-/// The organizations that seal the prefix, and that it is sealed for.
+/// The organization that seals the prefix, and the one for which it is sealed.
 const SELLER: usize = 0;
 const PARTNER: usize = 1;
 
@@ -44,7 +44,7 @@ impl Story {
             values.push((organization, value));
         }
 
-        // The key's name is public, so it shows that the search finds what is there.
+        // The key's name is public, so finding it shows that the search works.
         let disks = |text: &str| {
             cluster.nodes.iter().filter(|it| contains(&it.data(), text.as_bytes())).count()
         };

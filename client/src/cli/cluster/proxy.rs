@@ -32,7 +32,7 @@ use crate::cli::output::Failure;
 
 /// The largest UDP payload. Bytes.
 const PACKET_MAX: usize = 65_535;
-/// Packets under way on one link; more are lost, as on any wire.
+/// Packets in flight on one link; more are lost, as on any wire.
 const UNDER_WAY_MAX: usize = 8_192;
 /// The extra delay of a packet that is reordered, and of the second copy of one that is repeated.
 const OVERTAKEN: Duration = Duration::from_millis(15);
@@ -266,7 +266,7 @@ impl SharedLinks {
     }
 }
 
-/// A packet under way, with the time and the address for sending it on.
+/// A packet in flight, with the time and the address for sending it on.
 struct Packet {
     due: Instant,
     bytes: Vec<u8>,
@@ -285,7 +285,7 @@ impl Packet {
     }
 }
 
-/// One direction between two replicas, with the packets that are under way on it.
+/// One direction between two replicas, with the packets that are in flight on it.
 #[derive(Clone)]
 struct Direction {
     from: usize,

@@ -1,4 +1,4 @@
-//! An open proposal of either list.
+//! An open proposal, for an original motion or an extended one of cluster version 4.
 
 use conclave_consensus::execution::governance::extended::{ListedMotion, Proposals};
 use conclave_consensus::execution::governance::{Overview, Proposal};

@@ -1,4 +1,4 @@
-//! Precautions that execution cannot take, because they depend on what people may not have meant.
+//! Checks for likely mistakes in a motion. Execution cannot make them, because it cannot know what the owners meant.
 
 use conclave_config::ExitCode;
 use conclave_consensus::agreement::evidence::{EvidenceFile, Proven};

@@ -1,7 +1,7 @@
 //! Asks a new organization's replica whether the owner, the writer and the prefix in a motion are its own.
 //!
-//! The replica signs its key and addresses, but whoever relays that file can complete it with any keys. Those would cast the
-//! organization's vote, and write in its name.
+//! The replica signs its key and addresses, but whoever relays that file can complete it with any keys. The holders of those keys
+//! would cast the organization's vote, and write in its name.
 
 use conclave_client_lib::client::Client;
 use conclave_client_lib::text::printable;

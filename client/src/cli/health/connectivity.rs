@@ -37,7 +37,8 @@ impl<'a> Connectivity<'a> {
             Ok(status) => status.engine.normal,
             Err(_) => self.is_reached_by_others(row),
         };
-        // A candidate's connections may be to peers that have just died. If they had a leader, it would hear that one.
+        // A candidate may still report connections to peers that have just died. If those peers had a leader, the candidate would
+        // hear it.
         let mut replies = self.rows.iter().filter_map(|row| row.replica.status.as_ref().ok());
         !replies.all(|status| status.engine.has_role(ReplicaRole::Candidate))
             && self.largest_group(counts).is_some()

@@ -1,4 +1,4 @@
-//! Finds the sealed prefixes that this home should be able to use, and cannot, and those that a replaced key still reads.
+//! Finds the sealed prefixes that this home should be able to use but cannot, and those that a replaced key can still read.
 
 use conclave_client_lib::client::Client;
 use conclave_client_lib::error::{ClientError, ErrorKind};

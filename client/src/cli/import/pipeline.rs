@@ -1,4 +1,4 @@
-//! Writes records exactly once, with many records in each transaction and many transactions on their way.
+//! Writes records exactly once, with many records in each transaction and many transactions in flight.
 //!
 //! Each transaction writes a run of records, and changes the progress key from the value that the previous run leaves
 //! to a new one. It takes effect only if the progress key has that previous value, and so only after all runs before
@@ -75,14 +75,14 @@ impl Progress {
     }
 }
 
-/// The limits for the size of a transaction and for the number of transactions on their way.
+/// The limits for the size of a transaction and for the number of transactions in flight.
 #[derive(Debug, Clone, Copy)]
 pub struct Shape {
     /// The most records of a transaction.
     pub records_max: usize,
     /// The most bytes of a transaction's keys and values; a single record may exceed it.
     pub bytes_max: usize,
-    /// The most transactions on their way.
+    /// The most transactions in flight.
     pub window: usize,
 }
 
@@ -229,7 +229,7 @@ where
         Ok(())
     }
 
-    /// Takes the next record; sends a run once it is full, and waits while too many are on their way.
+    /// Takes the next record; sends a run once it is full, and waits while too many are in flight.
     ///
     /// # Errors
     /// [`Stopped`] when an earlier run failed; no more records may be pushed then.
@@ -237,7 +237,7 @@ where
         self.take(ParsedRecord::new(record)).await
     }
 
-    /// As [`Self::push`]; a record that is no data is counted and not written.
+    /// As [`Self::push`]; a record without data is counted and not written.
     pub(super) async fn take(&mut self, found: ParsedRecord) -> Result<(), Stopped> {
         let bytes = found.record.key.len() + found.stored_bytes() + RECORD_OVERHEAD;
         if !self.puts.is_empty() && self.bytes + bytes > self.shape.bytes_max {
@@ -325,7 +325,7 @@ where
         Ok(())
     }
 
-    /// Sends `first` and all runs behind it again, once none of them is on its way any more.
+    /// Sends `first` and all runs behind it again, once none of them is in flight any more.
     async fn restore_order(&mut self, first: Run) -> Result<(), Stopped> {
         let mut runs = VecDeque::from([first]);
         for (run, answer) in std::mem::take(&mut self.in_flight) {

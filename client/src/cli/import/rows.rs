@@ -1,8 +1,8 @@
 //! The records of a CSV file: a header, then a record in each row.
 //!
-//! Spreadsheets add things that are no data: empty rows, rows of dashes, an unnamed column at the end, titles, units
-//! and sums. Whatever certainly holds no data is left out. A row that would become a record and probably is none gets a
-//! note. A row that cannot be right ends the records with an error that names the cause.
+//! Spreadsheets add things that are not data: empty rows, rows of dashes, an unnamed column at the end, titles, units and sums.
+//! Whatever certainly holds no data is left out. A row that is imported but is probably not a record gets a note. A row that
+//! cannot be right ends the records with an error that names the cause.
 
 use conclave_client_lib::text::shown;
 use serde::ser::{SerializeMap as _, Serializer as _};

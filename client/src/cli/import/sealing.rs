@@ -1,7 +1,7 @@
 //! Encrypts the transactions of an import.
 //!
-//! The import has left the values under the seals that it knows out of its public progress digest. So it encrypts exactly those,
-//! and a write under a seal that came later fails.
+//! The import's progress digest is public, so it leaves out the values under the seals that the import knows. Exactly those
+//! values are encrypted, and a write under a prefix that was sealed later fails.
 
 use conclave_client_lib::client::{Client, Committed};
 use conclave_client_lib::error::ClientError;

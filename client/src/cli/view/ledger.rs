@@ -128,7 +128,7 @@ async fn history(State(site): State<Site>, Json(asked): Json<Key>) -> Reply {
     })))
 }
 
-/// The seal over a key, if there is one. A history is whole without it.
+/// The seal over a key, if there is one. It is optional, so a failure to read it is ignored.
 async fn seal_json(site: &Site, key: &[u8]) -> Option<Value> {
     let generation = site.client.generation(key).await.ok()??;
     let recipients = Value::from_iter(generation.recipients().map(|it| it.organization.as_str()));

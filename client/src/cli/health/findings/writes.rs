@@ -100,7 +100,8 @@ fn too_few_answer(cluster: &Cluster<'_>) -> Obstacle {
     unreachable(true, "no-quorum", problem, advice)
 }
 
-/// The time for which so many replicas have executed none of the requests that wait that no quorum is left.
+/// How long the cluster has been stalled, in seconds. It is stalled if so many replicas execute none of their waiting requests
+/// that the rest are not a quorum.
 fn stalled_s(cluster: &Cluster<'_>) -> Option<u64> {
     let needed = cluster.sizes.n() - cluster.sizes.quorum() + 1;
     let stalls = cluster.rows.iter().filter_map(|row| row.details.as_ref()?.stalled_ms);
