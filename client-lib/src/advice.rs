@@ -14,7 +14,7 @@ use crate::error::ClientError;
 use crate::governing::GovernError;
 
 impl Client {
-    /// Reads each deployment of an application, the oldest first. A cluster records none before its version 3.
+    /// Reads the deployments of an application, oldest first. They are recorded from cluster version 3 on.
     ///
     /// # Errors
     /// As [`Self::govern`].
@@ -37,7 +37,7 @@ impl Client {
         if let Advice::Forms(forms) = advice { Some(forms) } else { None }
     }
 
-    /// Names the field for which an application takes this input for malformed, if the replicas can.
+    /// Asks the replicas which field makes this input malformed for the application; `None` if they cannot tell.
     pub async fn explain(&self, kind: Kind, application: &str, json: &str) -> Option<String> {
         check_unopened(json).ok()?;
         let input = input_of(kind);
@@ -46,7 +46,7 @@ impl Client {
         if let Advice::Explanation(words) = advice { Some(words) } else { None }
     }
 
-    /// Says why an application refused this input, with the field if the input is malformed, or the message of a panic.
+    /// Explains why an application refused this input. The text names the malformed field or quotes the panic, if there is one.
     #[doc(hidden)]
     pub async fn refusal_in_words(
         &self,

@@ -85,8 +85,8 @@ impl Client {
         self.call_json(A::NAME, &encode(call)?).await?.decode()
     }
 
-    /// Queries an application. A query is ordered only if [`Self::transact`] would order a read. Otherwise it sees
-    /// this machine's time, from cluster version 4 on, unless the last block's is later.
+    /// Queries an application. A query is ordered only if [`Self::transact`] would order a read. From cluster version 4 on, an
+    /// unordered query sees this machine's time or the time of the last block, whichever is later.
     ///
     /// # Errors
     /// As [`Self::call_application`].
@@ -158,7 +158,7 @@ impl Client {
         }
     }
 
-    /// The operations of a query that is not ordered. They have this machine's time if the replicas know what to do with it.
+    /// The operations of a query that is not ordered. From cluster version 4 on, they include this machine's time.
     async fn unordered(&self, query: Request<'_>) -> Vec<u8> {
         if !self.has_version_4().await {
             return query.encode();
@@ -182,7 +182,7 @@ impl<T> Replied<T> {
         self.is_repeated
     }
 
-    /// The text of a receipt file, as [`Committed::receipt`](crate::Committed::receipt) has it for a transaction.
+    /// The text of a receipt file, as [`Committed::receipt`](crate::Committed::receipt) returns it for a transaction.
     #[must_use]
     pub fn receipt(&self) -> Option<Vec<u8>> {
         let (proof, links) = self.proof.as_deref()?;
@@ -281,18 +281,18 @@ impl ApplicationError {
     }
 }
 
-/// A failure in words. Unlike a receipt, this shows the application's own text in any script.
+/// Describes a failure. Unlike a receipt, this keeps the non-ASCII characters in the application's own text.
 #[doc(hidden)]
 pub fn reason(failure: &Failure) -> String {
     let Failure::Refused(text) = failure else { return failure.to_string() };
     format!("the application refused: {}", printable(text))
 }
 
-/// The same with further words of the application, which the ledger does not have.
+/// As `reason`, with details from the application that the ledger does not record.
 #[doc(hidden)]
 pub fn reason_with(failure: &Failure, words: Option<&str>) -> String {
     let words = words.filter(|it| !it.is_empty()).map(|it| {
-        // Rust's message begins with this word, with which the failure ends.
+        // Rust's message begins with "panicked", which is already the last word of the failure's text.
         let it =
             it.strip_prefix("panicked ").filter(|_| *failure == Failure::Panicked).unwrap_or(it);
         format!(": {}", printable(&it.chars().take(500).collect::<String>().replace('\n', " ")))

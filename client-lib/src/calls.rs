@@ -40,7 +40,7 @@ impl Called {
         self.index.map(|index| RequestPosition { height: self.height, index })
     }
 
-    /// The text of a receipt file, as [`Committed::receipt`](crate::Committed::receipt) has it for a transaction.
+    /// The text of a receipt file, as [`Committed::receipt`](crate::Committed::receipt) returns it for a transaction.
     #[must_use]
     pub fn receipt(&self) -> Option<Vec<u8>> {
         let (proof, links) = self.proof.as_deref()?;
@@ -75,7 +75,7 @@ impl Called {
 
 impl Client {
     /// Orders one atomic call, even one that only reads, and returns when it is final and f+1 replicas have proven it.
-    /// [`Self::query`] saves a read its block.
+    /// Use [`Self::query`] to read without adding a block.
     ///
     /// A call is submitted again only if it was refused because others had used up the budget of its block.
     ///
@@ -110,7 +110,7 @@ impl Client {
         self.call_once(operations, call, called).await
     }
 
-    /// Gives up the revisions below this one: they can no longer be read or watched. Blocks are not affected.
+    /// Discards the revisions below this one: they can no longer be read or watched. Blocks are not affected.
     ///
     /// # Errors
     /// As [`Self::call`]. The cluster refuses a revision that is compacted already or lies in the future, and a client

@@ -43,15 +43,14 @@ const COMMANDS_MAX: usize = 1024;
 /// proves.
 const CATCH_UP_TIME: Duration = Duration::from_secs(1);
 
-/// A process's connection to a cluster: one session and one connection per replica, shared by all
-/// clones and by as many concurrent callers as there are. At most 1,024 requests are on their way at
-/// once; further ones wait for a place.
+/// A process's connection to a cluster: one session and one connection per replica, shared by all clones and by any number of
+/// concurrent callers. At most 1,024 requests are in flight at once, and further ones wait.
 ///
 /// Once the cluster has version 2, the requests of concurrent callers share signatures, and their receipts have version 2.
 #[derive(Debug, Clone)]
 pub struct Client {
     commands: mpsc::Sender<Command>,
-    /// Questions about the replicas, and the end, which do not wait for room among the transactions.
+    /// Questions about the replicas and the command to close. They bypass the queue of transactions.
     urgent: mpsc::Sender<Command>,
     about: Arc<ClientInfo>,
     timeout: Duration,
@@ -169,8 +168,8 @@ impl Client {
     /// transaction opens the session and waits for it. Must be called within a tokio runtime, which
     /// then also runs the task that serves this client.
     ///
-    /// If the home has a file [`own-replicas`](conclave_config::home::own_replicas), the client accepts no result, page or change
-    /// without the word of a replica that it lists.
+    /// If the home has a file [`own-replicas`](conclave_config::home::own_replicas), the client accepts a result, page or change
+    /// only if one of the listed replicas confirms it.
     ///
     /// # Errors
     /// When the home's key or that file cannot be used.
@@ -178,9 +177,9 @@ impl Client {
         Self::start(home.into(), true, None)
     }
 
-    /// As [`Self::connect`], for a program that needs no receipts. A result is still believed only when f+1 replicas
-    /// give the same answer, but replicas need not sign their answers, which makes them cheaper. Its linearizable reads
-    /// are [quorum reads](Self::with_quorum_reads).
+    /// As [`Self::connect`], for a program that needs no receipts. A result is still accepted only when f+1 replicas give the
+    /// same reply, but the replicas need not sign their replies, which saves them work. Its linearizable reads are
+    /// [quorum reads](Self::with_quorum_reads).
     ///
     /// # Errors
     /// As [`Self::connect`].
@@ -188,8 +187,8 @@ impl Client {
         Self::start(home.into(), false, None)
     }
 
-    /// Starts to connect to one observer, and to no voter. Every read is [stale](Consistency::Stale), and its result is
-    /// that replica's word alone. Requests that have to be ordered fail. [`Self::overview`] lists the observers.
+    /// Starts to connect to one observer, and to no voter. Every read is [stale](Consistency::Stale), and no other replica
+    /// confirms its result. Requests that have to be ordered fail. [`Self::overview`] lists the observers.
     ///
     /// # Errors
     /// As [`Self::connect`], and if the home has a file `own-replicas` that does not list the observer.
@@ -265,8 +264,8 @@ impl Client {
         self
     }
 
-    /// The same client, for a process that may wait long for a lock. Such processes take turns to open their sessions
-    /// among themselves, so that a crowd of them does not hold up the commands of the lock's holder.
+    /// The same client, for a process that may wait a long time for a lock. Such processes queue separately to open their
+    /// sessions, so that many waiters do not delay the commands of the lock's holder.
     #[doc(hidden)]
     pub fn for_waiter(self) -> Self {
         let _ = self.commands.try_send(Command::TakeWaitersTurns);
@@ -285,17 +284,17 @@ impl Client {
 
     /// The same client, with or without quorum reads. They matter only where replicas may lie.
     ///
-    /// A quorum read is linearizable, takes one round trip and adds no block, but has no receipt. It is ordered after all
-    /// if no quorum of the replicas finds the same result in time. [`Self::connect`] orders every linearizable read;
-    /// [`Self::connect_without_receipts`] uses quorum reads.
+    /// A quorum read is linearizable, takes one round trip and adds no block, but has no receipt. If no quorum of the replicas
+    /// returns the same result in time, the client falls back to an ordered read. [`Self::connect`] orders every linearizable
+    /// read; [`Self::connect_without_receipts`] uses quorum reads.
     #[must_use]
     pub fn with_quorum_reads(mut self, quorum_reads: bool) -> Self {
         self.quorum_reads = quorum_reads;
         self
     }
 
-    /// The same client, which neither encrypts nor decrypts. Its reads return [sealed](crate::sealing) values as their envelopes,
-    /// and it refuses to write anything else under a seal.
+    /// The same client, with encryption and decryption turned off. Its reads return [sealed](crate::sealing) values as their envelopes,
+    /// and it writes only envelopes under a sealed prefix.
     #[must_use]
     pub fn with_envelopes(mut self) -> Self {
         self.keeps_envelopes = true;
@@ -347,7 +346,7 @@ impl Client {
         let _ = tokio::time::timeout(self.timeout.min(CATCH_UP_TIME), current).await;
     }
 
-    /// The most bytes of an encoded transaction.
+    /// The maximum size of an encoded transaction, in bytes.
     #[doc(hidden)]
     pub fn transaction_bytes_max(&self) -> usize {
         let limit = self.about.known.borrow().limits.request_bytes_max as usize;
@@ -430,7 +429,8 @@ impl Client {
         }
     }
 
-    /// Waits until [`Self::ledger_went_back`] has a warning, for a command that may never reach its end.
+    /// Waits until [`Self::ledger_went_back`] has a warning. This is for long-running commands, which cannot wait until their end
+    /// to check.
     #[doc(hidden)]
     pub async fn until_went_back(&self) -> &LedgerWentBack {
         loop {
@@ -448,7 +448,7 @@ impl Client {
         let _ = self.tell(Command::Halt(why)).await;
     }
 
-    /// Has the ledger's height proven to a client that reads no keys, so that it notices if the ledger goes back.
+    /// Reads the ledger's height, so that even a client that reads no keys notices if the ledger goes back.
     #[doc(hidden)]
     pub async fn read_height(&self) {
         // A client that is closed has nothing to notice.
@@ -492,7 +492,7 @@ impl Client {
     /// whether it may have run. [`ClientError::Refused`] when the cluster said no.
     pub async fn transact(&self, transaction: &Transaction) -> Result<Committed, ClientError> {
         let called = Instant::now();
-        // A transaction that is too large is refused without a word from the cluster.
+        // A transaction that is too large is refused here, without asking the cluster.
         let mut operations = self.encode_within_limit(transaction).await?;
         let sealed = self.seal_request(transaction, called).await?;
         if let Cow::Owned(sealed) = &sealed {
@@ -651,8 +651,8 @@ impl Client {
         }
     }
 
-    /// Sets a key if it holds `expected`; `None` expects it to be absent. A [sealed](crate::sealing) value is compared here, not by
-    /// the replicas.
+    /// Sets a key if it holds `expected`; `None` expects it to be absent. A [sealed](crate::sealing) value is compared by the
+    /// client, not by the replicas.
     ///
     /// # Errors
     /// As [`Self::transact`].
@@ -688,8 +688,8 @@ impl Client {
         }
     }
 
-    /// Reads the keys in `from..to` in order; an answer is cut at 1 MiB and at `limit` entries (0
-    /// for no limit), and then its flag says that more follow.
+    /// Reads the keys in `from..to` in order. The reply is cut off at 1 MiB or after `limit` entries (0 for no limit), and the
+    /// returned flag says whether more keys follow.
     ///
     /// # Errors
     /// As [`Self::transact`].
@@ -779,7 +779,7 @@ impl Client {
     }
 }
 
-/// The most bytes of an encoded transaction of this client. The limit in the genesis applies to the whole request.
+/// The maximum size of an encoded transaction of this client, in bytes. The limit in the genesis applies to the whole request.
 #[doc(hidden)]
 pub fn transaction_bytes_max(home: &ClientHome) -> usize {
     let limit = home.genesis.limits.request_bytes_max as usize;

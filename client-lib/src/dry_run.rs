@@ -1,4 +1,4 @@
-//! Dry runs: all that a call would do now. No ledger records one, but the replicas see its input.
+//! Dry runs, which show what a call would do now. The ledger does not record a dry run, but the replicas see its input.
 
 use conclave_application::Input;
 use conclave_consensus::clients::frames::read_wire::Consistency;
@@ -16,8 +16,9 @@ use crate::error::ClientError;
 const ATTEMPTS_MAX: usize = 8;
 
 impl Client {
-    /// Tries a call or a query on the present rows, or with [`Input::Setup`] and an owner's key a configuration. Nothing changes.
-    /// A refusal is a result here, with its fuel and the message of a panic.
+    /// Runs a call or a query on the current rows without changing anything. With [`Input::Setup`] and an owner's key, it tries a
+    /// configuration instead. A refusal is not an error here: the result reports it, with the fuel used and the message of any
+    /// panic.
     ///
     /// # Errors
     /// Before cluster version 4, when the replicas do not agree, and as [`Self::transact`].
@@ -30,7 +31,7 @@ impl Client {
         check_unopened(json)?;
         let called = Instant::now();
         if !self.has_version_4().await {
-            // The client may only have failed to reach the cluster, which this tells.
+            // The version is also unknown if the cluster is unreachable. In that case this read fails with the right error.
             self.read_unordered(Inquiry::Forms(String::new()).encode(), Consistency::Stale, called)
                 .await?;
         }
@@ -79,10 +80,10 @@ pub(crate) fn now() -> Timestamp {
     Timestamp(UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64)
 }
 
-/// Refuses an input that has the value of an envelope, before any replica sees it.
+/// Refuses an input that contains the plaintext of a sealed value, before any replica sees it.
 ///
 /// # Errors
-/// If it has.
+/// If the input has a field `$opened`.
 pub fn check_unopened(json: &str) -> Result<(), ClientError> {
     if has_opened(json) {
         return Err(ClientError::Invalid(format!(

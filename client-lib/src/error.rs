@@ -35,8 +35,8 @@ pub enum ErrorKind {
     /// The request may have taken effect, or may still. See [the guide](crate#handle-an-unknown-outcome) before you send
     /// it again.
     OutcomeUnknown,
-    /// The cluster refused this request, which has changed nothing. Only if the client lost its authorization while the
-    /// request was in flight may an earlier copy of it have been executed.
+    /// The cluster refused this request, which has changed nothing. There is one exception: if the client lost its authorization
+    /// while the request was in flight, an earlier copy of the request may have been executed.
     Refused,
     /// The replicas do not admit this client: its key is unknown or revoked, or they belong to another cluster.
     Rejected,
@@ -63,7 +63,7 @@ pub enum ErrorKind {
 /// The reason why a call has no result. Programs decide by its [kind](Self::kind); its text is for people, and may change.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    /// Too few replicas gave the same answer in time.
+    /// Too few replicas gave the same reply in time.
     #[error(
         "{}{}{why}",
         if why == words::NOT_SENT { "not sent, because earlier requests still wait".to_owned() } else { no_answer(*answered, *of, *needed) },
@@ -118,7 +118,7 @@ pub enum ClientError {
         /// The error of the operating system.
         source: io::Error,
     },
-    /// The greatest number of processes that may use one home at once already use it.
+    /// The home is already in use by the maximum number of processes.
     #[error(
         "other processes use this home, which serves {0} at most and admits them in turn; nothing was sent: give this \
          one a longer --timeout, or a key of its own"
@@ -245,7 +245,8 @@ pub(crate) fn unreachable_advice(answered: usize, quorum: usize) -> String {
     format!("\n  {advice}")
 }
 
-/// A refusal for people. Receipts quote its own words, which therefore still date from when no limit could change.
+/// A refusal for people. Receipts quote the refusal's original text, so that text cannot be updated, although it dates from when
+/// limits were fixed.
 pub(crate) fn refusal_words(refusal: &impl ToString) -> String {
     refusal.to_string().replace("the genesis allows", "the cluster allows")
 }

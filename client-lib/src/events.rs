@@ -63,7 +63,7 @@ pub enum EventError {
     /// No module of an application with this name has ever had events.
     #[error("no application {} is deployed, or it has no module that emits events; `conclave applications` lists them", shown(.0, 80))]
     NoEvents(String),
-    /// The ledger does not go on from the consumer's last event.
+    /// The stream cannot continue from the consumer's last event without a gap.
     #[error(transparent)]
     Gap(#[from] Gap),
     /// As for a listing.
@@ -72,11 +72,12 @@ pub enum EventError {
 }
 
 impl Client {
-    /// Follows the events of an application: those after the one with this id, or else from the oldest that is kept. To demand
-    /// all, pass [`EventId::BEGINNING`].
+    /// Follows the events of an application, starting after the event with this id. Without an id, the stream starts at the
+    /// oldest event that is still kept. Pass [`EventId::BEGINNING`] to require all events, and to get an error if some were
+    /// forgotten.
     ///
     /// # Errors
-    /// [`EventError`]. An id that the ledger does not have is an error here already.
+    /// [`EventError`]. If the ledger has no event with this id, this call already fails.
     pub async fn events(
         &self,
         application: &str,
@@ -90,7 +91,8 @@ impl Client {
         events.fetch().await.map(|()| events)
     }
 
-    /// The id after which the newest `count` events follow, as far as they are kept. With 0 it is that of the newest event.
+    /// The id to pass to `events` in order to start with the newest `count` events, or with as many of them as are kept. If
+    /// `count` is 0, this is the id of the newest event.
     ///
     /// # Errors
     /// [`EventError`].

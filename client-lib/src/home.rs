@@ -87,8 +87,8 @@ impl Turn {
         }
     }
 
-    /// Whether no process has taken the turn for this long, as when its holder is paused. While turns pass, it pays to
-    /// wait: if n processes open sessions out of turn, they need about n²/2 requests.
+    /// Whether no process has taken the turn for this long, as when its holder is paused. As long as the turn keeps changing
+    /// hands, waiting is worthwhile: if n processes open sessions out of turn, they need about n²/2 requests.
     pub(crate) fn is_stalled(base: &Path, time: Duration) -> bool {
         let taken = with_suffix(base, TURN_SUFFIX).metadata().and_then(|it| it.modified());
         taken

@@ -2,12 +2,12 @@
 //!
 //! A [`Client`] connects to every replica, and accepts a result when f+1 of them agree on it, so that at least one of them
 //! is correct. It signs and numbers requests, sends them again until they are answered, and follows changes of the primary
-//! and of the members. A request takes effect exactly once, or its error says what is known.
+//! and of the members. A request takes effect exactly once, or it fails with an error that says whether it may have taken effect.
 //!
 //! # Connect
 //!
-//! The library runs on tokio. It is not in a registry, so name a checkout of Conclave by its `path`, or the repository by
-//! `git`:
+//! The library runs on tokio. It is not published in a registry, so depend on a checkout of Conclave with `path`, or on the
+//! repository with `git`:
 //!
 //! ```toml
 //! [dependencies]
@@ -32,7 +32,7 @@
 //! ```
 //!
 //! [`Client::connect`] returns at once. Each call waits for the cluster, by default for ten seconds
-//! ([`Client::with_timeout`]). Make one client for a process and clone it for each task: the clones share its connections
+//! ([`Client::with_timeout`]). Create one client per process and clone it for each task: the clones share its connections
 //! and its session.
 //!
 //! # Write
@@ -73,9 +73,9 @@
 //! # }
 //! ```
 //!
-//! A Raft cluster gives no receipts. A program that needs none uses [`Client::connect_without_receipts`], which spares the
-//! replicas their signatures and reads without adding a block. A [`browse::Browser`] fetches the receipts of earlier
-//! requests, and receipts that also prove the client's organization.
+//! A Raft cluster gives no receipts. A program that needs none uses [`Client::connect_without_receipts`]: the replicas then need
+//! not sign their replies, and reads add no block. A [`browse::Browser`] fetches the receipts of earlier requests, and receipts
+//! that also prove the client's organization.
 //!
 //! # Watch
 //!
@@ -96,8 +96,8 @@
 //! ```
 //!
 //! [`Client::watch`] fails with a [`CallFailure`], which holds either a [`ClientError`] or the store's refusal, and
-//! [`Watcher::next`] with a [`WatchError`]. To go on after a restart, store the last revision and pass the next one to
-//! [`WatchOptions::starting_at`]. The modules [`lease`] and [`lock`] have keys that expire, locks and elections.
+//! [`Watcher::next`] with a [`WatchError`]. To resume after a restart, store the last revision and pass the next one to
+//! [`WatchOptions::starting_at`]. The modules [`lease`] and [`lock`] provide expiring keys, locks and elections.
 //!
 //! # Seal values
 //!
@@ -126,7 +126,7 @@
 //!
 //! # Handle an unknown outcome
 //!
-//! [`ClientError::kind`] tells a program what is known after a failure:
+//! [`ClientError::kind`] tells a program whether a failed request may have taken effect:
 //!
 //! ```no_run
 //! use conclave_client_lib::ErrorKind;
@@ -147,9 +147,9 @@
 //! A client keeps about as many bytes in flight as the cluster completes in one view-change timeout. Further calls wait in
 //! the client, and fail early with [`ErrorKind::NotSent`] if their turn would come too late.
 //!
-//! If a write was sent and no reply came in time, it may have taken effect, or may do so later: the client goes on sending
-//! it. The same holds if you drop the future of a call. Calling again makes a *new* request, which could pay twice. So
-//! repeat only a request that is harmless the second time.
+//! If a write was sent and no reply came in time, it may have taken effect, or may do so later: the client keeps resending it.
+//! The same holds if you drop the future of a call. Calling again makes a *new* request, which could pay twice. So repeat only a
+//! request that is harmless the second time.
 //!
 //! For an application, give the call an idempotency key, which needs cluster version 3. The cluster then runs the call
 //! once, whichever process of your organization repeats it within 24 hours:
@@ -183,9 +183,9 @@
 //! One refusal does not mean that nothing has changed: `Failure::Repeated` says that a call with this key has run, and that
 //! its result cannot be fetched now.
 //!
-//! For a key, write with a compare that the first write makes false, as [`Client::compare_and_swap`] does with values that
-//! never recur. If the repetition fails its compare and finds your value, the first attempt has taken effect. A read alone
-//! does not settle the question, because the write may come after it.
+//! For a write to the store, use a compare that the first attempt makes false, such as [`Client::compare_and_swap`] with values
+//! that never recur. If the retry fails its compare and finds your value, the first attempt has taken effect. A read alone
+//! does not settle the question, because the write may still be executed after the read.
 
 #![warn(missing_docs)]
 

@@ -17,7 +17,7 @@ use crate::client::Client;
 use crate::driver::{Command, PageRead};
 use crate::error::ClientError;
 
-/// How often a read of the current revision begins at most, if compaction overtakes it.
+/// The maximum number of attempts at a read of the current revision, which starts over if compaction overtakes it.
 const STARTS_MAX: usize = 8;
 
 /// The wait before a trusted replica is asked again that has not reached a revision yet.
@@ -28,7 +28,7 @@ const CATCH_UP_PAUSE: Duration = Duration::from_millis(20);
 pub struct Listed {
     /// The entries, and the number of keys in the range.
     pub result: RangeResult,
-    /// The current revision of the store, also if a past one was read.
+    /// The current revision of the store, even if a past one was read.
     pub revision: Revision,
 }
 
@@ -82,9 +82,9 @@ impl Pages<'_> {
 }
 
 impl Client {
-    /// Returns a height, a revision and a compaction that cover all that was decided before this call, and that f+1
-    /// replicas have proven. It is linearizable whatever the client's [consistency](Self::with_consistency), and as a
-    /// rule takes one round trip, which concurrent callers share.
+    /// Returns the store's height, revision and compacted revision, proven by f+1 replicas. They cover everything that was
+    /// decided before this call. The barrier is linearizable whatever the client's [consistency](Self::with_consistency), and as a rule
+    /// takes one round trip, which concurrent callers share.
     ///
     /// # Errors
     /// When no proof came in time, or the cluster has not switched to version 2.
@@ -305,7 +305,7 @@ impl Client {
         ClientError::Unreachable { answered: 1, of, needed: 1, unknown: false, why }
     }
 
-    /// A replica would take a question that does not fit into a frame for an attack.
+    /// Refuses keys that are too long, since a replica would treat a query that does not fit into a frame as an attack.
     async fn check_keys(&self, PageQuery { keys, .. }: &PageQuery) -> Result<(), CallFailure> {
         // The range of one key ends with a zero byte after it.
         let end = keys.to.as_ref().map_or(0, |to| to.len().saturating_sub(1));

@@ -1,4 +1,4 @@
-//! Reads the replicas whose word a home demands, and says why a client cannot get that word.
+//! Reads a home's list of own replicas, one of which must confirm every result, and explains why none of them can.
 
 use conclave_config::ConfigError;
 use conclave_config::home::client_config::ClientConfig;

@@ -49,7 +49,7 @@ pub struct LedgerWentBack {
 }
 
 impl LedgerWentBack {
-    /// The error of each call of a client under which the ledger went back. No retry can succeed.
+    /// The error that every call returns once the ledger has gone back while the client ran. No retry can succeed.
     #[doc(hidden)]
     pub fn error(&self) -> ClientError {
         ClientError::went_back(self.found)

@@ -9,7 +9,7 @@
 //! | then     | `put KEY VALUE`, `get KEY [END] [--prefix] [--from-key] [--limit=N]`, `del KEY` |
 //! | else     | the same                                                                   |
 //!
-//! Words may stand in double quotes with the escapes of a C string, or in single quotes as they are. A key or a value
+//! A word in double quotes may use the escapes of a C string, and a word in single quotes is taken literally. A key or a value
 //! that looks like an option needs quotes. As in etcd, the END `"\x00"` means all keys from KEY on.
 //!
 //! A script with a compare such as `revision("k") = "12"` is a call, which [`parse_call`] reads.
@@ -37,8 +37,8 @@ pub struct ScriptError {
 /// Reads a whole script.
 ///
 /// # Errors
-/// [`ScriptError`] at the first line that is no compare or operation, or that follows the third part; also for a script
-/// of which nothing can ever run.
+/// [`ScriptError`] at the first line that is neither a compare nor an operation, or that follows the third part. A script in
+/// which no operation can ever run is an error too.
 pub fn parse(script: &str) -> Result<Transaction, ScriptError> {
     read(script, Unit::Heights)
 }

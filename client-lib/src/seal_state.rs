@@ -19,15 +19,16 @@ const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct SealState {
     pub(crate) keyring: RwLock<Keyring>,
     pub(crate) keys: Mutex<EncryptionKeys>,
-    /// Held while the list or a generation is read, so that concurrent callers share the read. It has the beginning of the last
-    /// linearizable read of the list.
+    /// Held while the list or a generation is read, so that concurrent callers share the read. It holds the time at which the
+    /// last linearizable read of the list began.
     pub(crate) reading: tokio::sync::Mutex<Option<Instant>>,
     pub(crate) started: Instant,
     reloaded: Mutex<Instant>,
     /// The directory that the client may write.
     directory: PathBuf,
     cluster: Digest,
-    /// Whether all that the client learns is the word of one observer, which the home's other processes must not inherit.
+    /// Whether the client learns everything from a single observer. It then stores nothing, so that the home's other processes do
+    /// not come to trust that observer.
     observes: bool,
 }
 
@@ -61,7 +62,8 @@ impl SealState {
         SealsFile::update(&self.directory, self.cluster, change)
     }
 
-    /// Takes what another process has accepted, and stores what this one has learned. A home that cannot be written works without.
+    /// Loads the seals that other processes have accepted, and stores what this one has learned. If the home cannot be written,
+    /// the client works without the file.
     pub(crate) fn exchange_with_file(&self) {
         if self.observes {
             return;

@@ -26,7 +26,7 @@ pub struct DetailedStatus {
     /// Whether the mismatch is that the replica does not know this client's key.
     #[doc(hidden)]
     pub unknown_key: bool,
-    /// Whether the replica runs, and turned this client away because it has as many connections as it allows.
+    /// Whether the replica is running, but refused this client because it has reached its connection limit.
     pub is_full: bool,
 }
 

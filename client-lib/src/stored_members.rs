@@ -1,7 +1,7 @@
 //! The members file of a client's home, with which a process begins where the last one ended.
 //!
 //! A client that knows only the genesis depends on the members of the genesis: they have to be reachable, and can
-//! deceive it after they have left. So every proven change is stored. A home that cannot be written works without.
+//! deceive it after they have left. So every proven change is stored. If the home cannot be written, the client works without the file.
 
 use conclave_config::ConfigError;
 use conclave_config::home::client_config::ClientConfig;

@@ -63,7 +63,7 @@ pub fn escaped(bytes: &[u8], characters_max: usize) -> String {
     printable(&text) + if characters.next().is_some() { "…" } else { "" }
 }
 
-/// As [`escaped`], for a cell of a table. It is in quotation marks if its ends would be lost there, or misread.
+/// As [`escaped`], for a cell of a table. The text is quoted if its beginning or end would otherwise be invisible or ambiguous.
 #[must_use]
 pub fn cell(bytes: &[u8], characters_max: usize) -> String {
     let text = escaped(bytes, characters_max);

@@ -1,6 +1,6 @@
 //! Watches: the changes of keys, complete, in order, and each confirmed by f+1 replicas.
 //!
-//! A watch goes on by itself across restarts of replicas, view changes and changes of members. While too few replicas
+//! A watch continues across restarts of replicas, view changes and changes of members. While too few replicas
 //! can be reached it waits. It ends if [the ledger goes back](Client::ledger_went_back).
 
 use conclave_consensus::clients::client::watch::{
@@ -37,7 +37,7 @@ pub struct Watcher {
 pub struct Changes {
     /// The revision. A later watch that starts at the next one misses and repeats nothing.
     pub revision: Revision,
-    /// The events, in order. There are none only in a notice of progress, which comes only if it was asked for.
+    /// The events, in order. The list is empty only in a progress notification, which is sent only if you ask for it.
     pub events: Vec<Arc<Event>>,
 }
 
@@ -93,13 +93,13 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// As [`Self::barrier`]. A start that is compacted is an error of [`Watcher::next`].
+    /// As [`Self::barrier`]. If the start revision is compacted, [`Watcher::next`] reports that.
     pub async fn watch(&self, options: WatchOptions) -> Result<Watcher, CallFailure> {
         Watcher::begin(self.watch_stream(), options).await
     }
 
-    /// As [`Self::watch`], for a client that must add no block. Where replicas may lie, a barrier is ordered if a quorum
-    /// is slow, so this watch takes stale ones, and may begin in the past.
+    /// As [`Self::watch`], for a client that must add no block. Where replicas may lie, a linearizable barrier adds a block if
+    /// the quorum is slow. So this watch uses stale barriers, and may begin in the past.
     #[doc(hidden)]
     pub async fn watch_without_blocks(
         &self,
@@ -162,7 +162,8 @@ impl Watcher {
         Ok(Self { stream, created, compacted: None })
     }
 
-    /// The revision of the store when the watch began. Without a start, its events are those of later revisions.
+    /// The revision of the store when the watch began. Unless a start revision was given, the watch reports the revisions after
+    /// this one.
     #[must_use]
     pub fn revision(&self) -> Revision {
         self.created
@@ -186,7 +187,7 @@ impl Watcher {
         }
     }
 
-    /// Has [`Self::next`] return a notice of progress after all events of the writes that were final before this call.
+    /// Makes [`Self::next`] return a progress notification after all events of the writes that were final before this call.
     ///
     /// # Errors
     /// As [`Client::barrier`].
@@ -200,7 +201,7 @@ impl WatchControl {
     /// have begun all the same.
     ///
     /// # Errors
-    /// As [`Client::barrier`]. A start that is compacted yields [`Update::Compacted`] instead.
+    /// As [`Client::barrier`]. A compacted start revision yields [`Update::Compacted`] instead.
     pub async fn add(
         &self,
         watch: WatchId,
@@ -213,7 +214,7 @@ impl WatchControl {
         Ok(created.await.map_err(|_| self.client.why_stopped())?)
     }
 
-    /// Ends a watch. Its updates that are queued already are still read.
+    /// Ends a watch. Updates that are already queued are still delivered.
     pub fn cancel(&self, watch: WatchId) {
         self.tell(WatchCommand::Cancel(self.stream, watch));
     }

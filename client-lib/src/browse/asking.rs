@@ -130,7 +130,8 @@ impl Browser {
         None
     }
 
-    /// The reply that f+1 replicas give, or else that of one replica as its word. Either way an own replica has given it.
+    /// The reply on which f+1 replicas agree, or else the unconfirmed reply of one replica. If the client has own replicas, one
+    /// of them must have given the reply in either case.
     pub(super) async fn agreed(&mut self, query: &Query) -> Option<(Reply, Mark)> {
         let (mut replies, mut heard) = (self.ask_each(self.voters(), query), Vec::new());
         while let Some((replica, reply)) = self.next(&mut replies).await {
@@ -153,8 +154,8 @@ impl Browser {
         self.chain.own_replicas().contains(&replica.key)
     }
 
-    /// The mark of a fact that these distinct replicas state, if they include a correct voter, and an own one where that is
-    /// demanded. Observers do not count.
+    /// The mark of a fact that these distinct replicas state. `None` unless they include a correct voter and, if the client has
+    /// own replicas, one of those. Observers do not count.
     pub(super) fn agreement<'a>(&self, of: impl Iterator<Item = &'a Member>) -> Option<Mark> {
         let members = self.chain.members();
         if !self.replicas_may_lie() {
@@ -257,8 +258,8 @@ impl Browser {
         Author { client, organization, name: None, replica, proposal: None, recovered: false }
     }
 
-    /// Whether a request is one that its sender's organization, as a client, can have sent. A client that was revoked may have become
-    /// another organization's owner, and the genesis and the replicas know it by its former one.
+    /// Whether the sender can have sent this request as a client. A revoked client's key may have become the owner of another
+    /// organization, while the genesis and the replicas still list it under its former organization.
     pub(super) fn sent_as_client(&self, request: &SignedRequest, result: &[u8]) -> bool {
         let key = request.key().client;
         let is_governance =
@@ -267,7 +268,7 @@ impl Browser {
             return true;
         }
         let listed = self.client.genesis().clients.iter().find(|entry| entry.key == key).cloned();
-        // The replicas do not tell a role, so a later client may have been an admin.
+        // The replicas do not report roles, so assume that a client outside the genesis was an admin.
         let entry = listed.or_else(|| {
             let (organization, _) = self.organizations.get(&key)?.clone()?;
             Some(ClientEntry { key, organization, role: Role::Admin, prefix: Vec::new() })

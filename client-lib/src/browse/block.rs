@@ -58,7 +58,7 @@ pub struct BlockRequest {
 }
 
 impl Browser {
-    /// Fetches a block with at most `limit` of its requests, from the one at index `from` on.
+    /// Fetches a block with at most `limit` of its requests, starting at index `from`.
     ///
     /// # Errors
     /// [`BrowseError::NoBlock`] if the ledger has not reached the height, or when no replica has the block.

@@ -1,4 +1,5 @@
-//! Asks the replicas about the block of a receipt: all voters for their attestations, or the client's own for their word.
+//! Asks the replicas about the block of a receipt: collects the attestations of all voters, or compares the block with that of
+//! the client's own replicas.
 
 use super::asking::NoReply;
 use super::{BrowseError, Browser};
@@ -15,11 +16,11 @@ use conclave_crypto::Signature;
 pub struct Endorsement {
     /// The members of the block's epoch whose attestations the file has now.
     pub attested_by: Vec<Member>,
-    /// For each other voter a clause that says why, such as `replica 2 cannot be reached`.
+    /// For each voter whose attestation is missing, the reason, such as `replica 2 cannot be reached`.
     pub missing: Vec<String>,
 }
 
-/// The word of an own replica on a receipt's block.
+/// The result of comparing a receipt's block with that of one of the client's own replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Comparison {
@@ -33,10 +34,10 @@ pub enum Comparison {
 type Attested = Result<(BlockHeader, Signature), NoReply>;
 
 impl Browser {
-    /// Adds the attestations of all voters that have the receipt's block. The caller has verified the receipt.
+    /// Adds the attestations of all voters that have the receipt's block. Verify the receipt before you call this.
     ///
     /// # Errors
-    /// When it is the proof of a value, or no voter attests its block.
+    /// When the receipt is the proof of a value, or no voter attests its block.
     pub async fn endorse(&self, receipt: &mut EndorsedReceipt) -> Result<Endorsement, BrowseError> {
         if receipt.receipt().request().is_none() {
             let why = "the proof of a value cannot be endorsed, because an attestation covers no state; endorse the \
@@ -84,7 +85,7 @@ impl Browser {
     /// Compares the block of a receipt with that of the home's own replicas. If any of them differs, the result names that one.
     ///
     /// # Errors
-    /// When the home lists no replica, or none of those can tell.
+    /// When the home lists no own replica, or none of them reports a block at that height.
     pub async fn compare(&self, receipt: &EndorsedReceipt) -> Result<Comparison, BrowseError> {
         let own = Vec::from_iter(self.voters().into_iter().filter(|it| self.is_own(it)));
         let mut found =

@@ -1,12 +1,13 @@
 //! Fetches the history of a key, and proves that no version is missing.
 //!
-//! An ordered read gives the key's version and the heights that created and last changed it. No delete lies between
-//! these heights, so every put of the key in between belongs to the present life, and its proven result holds its
-//! version. The history is complete if these versions fall to 1 without a gap. The replicas' links only say where to
-//! look. The creating block may also hold an earlier life with the same versions, so it is read whole.
+//! A *life* of a key lasts from its creation to its deletion. An ordered read gives the key's version and the heights that
+//! created and last changed it. No delete lies between these heights, so every put of the key in between belongs to the present
+//! life, and its proven result holds its version. The history is complete if these versions fall to 1 without a gap. The
+//! replicas' links only say where to look. The creating block may also hold an earlier life with the same versions, so it is read
+//! whole.
 //!
 //! Nothing in the state tells how many lives a key had before, or at which version they ended. Their changes are
-//! proven one by one, but that none is missing is only agreed.
+//! proven one by one, but the completeness of the list rests only on the replicas' agreement.
 
 use conclave_consensus::clients::frames::browse_wire::{
     Entry, ITEMS_MAX, PageEnd, Query, Reply, Unavailable,
@@ -34,13 +35,14 @@ use crate::sealing::Protection;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct HistoryOptions {
-    /// The most versions of the present life, the newest first.
+    /// The maximum number of versions to list from the key's present life, which began when it was last created.
     pub versions_max: u64,
     /// The oldest version that is wanted.
     pub oldest_version: u64,
-    /// The most changes of earlier lives. They are fetched only if the present life is listed down to version 1.
+    /// The maximum number of changes to list from before the key was last created. They are fetched only if the present life is
+    /// listed down to version 1.
     pub earlier_max: usize,
-    /// The end of the page before, as [`History::next`] gives it. Only older changes are listed.
+    /// The end of the previous page, as [`History::next`] gives it. Only older changes are listed.
     pub after: Option<HistoryCursor>,
 }
 
@@ -99,11 +101,11 @@ pub struct History {
     pub version: u64,
     /// The versions of the present life, the newest first and without a gap.
     pub current: Vec<Change>,
-    /// The mark of the statement that `current` is right and has no gap.
+    /// How certain it is that `current` is correct and has no gap.
     pub mark: Mark,
     /// The older versions that were wanted and that no replica could prove.
     pub gap: Option<Gap>,
-    /// The lives that deletes ended, or why they cannot be listed; `None` if they were not asked for.
+    /// The changes from before the key was last created, or why they cannot be listed; `None` if they were not asked for.
     pub earlier: Option<Result<EarlierLives, String>>,
     /// Where the next page begins, if the options have left out older changes.
     pub next: Option<HistoryCursor>,
@@ -127,7 +129,7 @@ pub struct Gap {
 pub struct EarlierLives {
     /// The changes, the newest first. The first is a delete, except on a later page.
     pub changes: Vec<Change>,
-    /// The mark of the statement that none of them is left out.
+    /// How certain it is that no change is missing from the list.
     pub mark: Mark,
     /// Whether older changes may exist.
     pub more: bool,
@@ -151,9 +153,9 @@ pub struct Change {
     pub author: Author,
     /// The call of an application that made it, in words.
     pub call: Option<String>,
-    /// The same without the idempotency key, which its caller can make read like an input.
+    /// As `call`, but without the idempotency key, which a caller could choose so that it looks like the input.
     pub call_without_key: Option<String>,
-    /// The mark of all of this but the organization.
+    /// How certain these fields are. The author's organization has a mark of its own.
     pub mark: Mark,
 }
 
@@ -279,7 +281,7 @@ impl Browser {
         Ok(())
     }
 
-    /// A history is whole without names, so it does not fail for them.
+    /// Adds the authors' names. They are optional, so a failure to read them is ignored.
     async fn name_authors(&self, changes: Vec<&mut Change>) {
         let clients = changes.iter().map(|change| change.author.client).collect();
         let names = Box::pin(self.client.names(clients)).await.unwrap_or_default();

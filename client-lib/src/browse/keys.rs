@@ -23,7 +23,7 @@ pub struct Children {
     pub next: Option<Vec<u8>>,
     /// The mark of the list.
     pub mark: Mark,
-    /// Whether deleted keys are listed. They are not while the replicas index their older blocks.
+    /// Whether deleted keys are listed. They are left out while the replicas are still indexing their older blocks.
     pub has_deleted: bool,
 }
 

@@ -1,9 +1,10 @@
 //! Fetches blocks, the histories of keys, receipts, proofs of values and evidence from a running cluster, and checks them.
 //!
-//! A [`Browser`] returns each fact with its [`Mark`]. It trusts no single replica: it takes contents from one, checks
-//! them against headers that f+1 voters name or that hang on their checkpoint, and turns to the next replica if they are
-//! wrong or incomplete, at last to the observers. The replicas that it caught doing that are its [`Suspect`]s. If the home
-//! lists its own replicas, every header and state needs the word of one of them.
+//! A [`Browser`] returns each fact with a [`Mark`] that says how certain it is. The browser trusts no single
+//! replica. It fetches contents from one replica, and checks them against headers that f+1 voters confirm or that the voters'
+//! checkpoint proves. If the contents are wrong or incomplete, it tries the next replica, and finally the observers. Replicas
+//! that were caught sending such contents are its [`Suspect`]s. If the home lists its own replicas, one of them must confirm
+//! every header and state.
 //!
 //! ```no_run
 //! # async fn example(client: conclave_client_lib::Client) -> Result<(), conclave_client_lib::browse::BrowseError> {
@@ -75,7 +76,7 @@ pub struct Author {
 }
 
 /// A replica whose reply contradicts what was proven or agreed. Its reply was not used. Replies are not signed, so
-/// this is no evidence for others.
+/// this proves nothing to a third party.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Suspect {
@@ -156,7 +157,7 @@ pub struct Browser {
     /// The reason why each replica's last reply was of no use, if it was not.
     failures: BTreeMap<ReplicaId, NoReply>,
     headers: BTreeMap<Sequence, MarkedHeader>,
-    /// The headers that were last hung on a checkpoint.
+    /// The headers that were last proven by a checkpoint.
     last_headers: Option<HeaderChain>,
     organizations: BTreeMap<ClientId, Option<(String, Mark)>>,
     suspects: Vec<Suspect>,

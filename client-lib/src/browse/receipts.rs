@@ -17,18 +17,19 @@ use crate::error::ClientError;
 /// Why a receipt has an earlier version by default.
 pub const BEFORE_VERSION_3: &str = "the cluster has not switched to version 3";
 
-/// The newest version that a receipt may have. Releases before 0.5 refuse version 3, and those before 0.6 version 4.
+/// The newest version that a receipt may have. Releases before 0.5 refuse version 3, and releases before 0.6 refuse version 4.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ReceiptVersion {
-    /// Version 3 or 4 once the cluster has switched to its version of that number, and 3 where no other receipt can be had.
+    /// Follows the cluster version: up to 3 from cluster version 3 on, and up to 4 from cluster version 4 on. An older cluster
+    /// gets version 2 at most, or version 3 if only a checkpoint can prove the block.
     #[default]
     OfCluster,
     /// Version 2.
     Second,
     /// Version 3.
     Third,
-    /// Version 4, which JavaScript can parse and write again whatever the numbers of its request are.
+    /// Version 4, which writes large request numbers as strings, so that JavaScript does not round them.
     Fourth,
 }
 
@@ -38,7 +39,8 @@ pub enum ReceiptVersion {
 pub struct FetchedReceipt {
     /// The receipt.
     pub receipt: AnyReceipt,
-    /// The reason why it lacks the client's organization or the application's version, unless that was asked for.
+    /// Why the receipt does not prove the client's organization or the application's version. `None` if nothing is missing, or if
+    /// the caller asked for receipt version 2.
     pub incomplete: Option<String>,
 }
 
@@ -103,7 +105,8 @@ impl Browser {
     }
 
     /// As [`Self::fetch_receipt`], for a request that was just answered, and without waiting for the checkpoint after its block.
-    /// So the receipt proves no application's version, and an organization only if an earlier checkpoint lists the client.
+    /// So the receipt does not prove the application's version, and it proves the organization only if the genesis or an earlier
+    /// checkpoint lists the client.
     ///
     /// # Errors
     /// As [`Self::fetch_receipt`].
@@ -150,7 +153,8 @@ impl Browser {
         )))
     }
 
-    /// A state of the present members with the row of this client itself. It can be fetched while a request is in flight.
+    /// Fetches this client's own row from a state that the present members have certified. This may run while a request is
+    /// in flight.
     #[doc(hidden)]
     pub async fn own_row(client: &Client) -> Result<ProvenState, BrowseError> {
         let mut browser = Self::new(client).await?;
@@ -199,7 +203,8 @@ impl Browser {
         receipt.ok_or_else(|| self.unavailable(&format!("request {index} of block {height}")))
     }
 
-    /// Adds rows to a receipt, and hangs its block on the checkpoint unless the present members attest it.
+    /// Adds a checkpoint and rows of its state to a receipt. Unless the present members attest the block, it also adds the chain
+    /// of headers by which the checkpoint proves the block.
     async fn certify(&mut self, receipt: Receipt) -> Result<AnyReceipt, BrowseError> {
         let (height, is_attested) = (receipt.header.height, !receipt.attestations.is_empty());
         let names = [receipt.row_names(), RowName::anchors_above(height).to_vec()].concat();

@@ -1,4 +1,4 @@
-//! Fetches rows of a certified state, and the old headers that hang on it.
+//! Fetches rows of a certified state, and the old headers that this state proves.
 
 use conclave_consensus::clients::client::header_chain::HeaderChain;
 use conclave_consensus::clients::frames::browse_wire::{Query, Reply};
@@ -78,8 +78,9 @@ impl Browser {
         Ok(Unanchored { lowest, headers: headers.unwrap_or_default(), missing })
     }
 
-    /// Proves rows at a checkpoint of at least this height, for which it waits unless that is 0. A liar may reply first
-    /// and with an old state, so one that does not `suffice` is returned only as the newest of a quorum's.
+    /// Proves rows at a checkpoint of at least this height, and waits for such a checkpoint unless the height is 0. A liar may
+    /// reply first with an old state. So if no state satisfies `suffices`, this waits for a quorum of replies and returns the
+    /// newest state.
     pub(super) async fn state(
         &mut self,
         names: &[RowName],
@@ -95,9 +96,9 @@ impl Browser {
             };
             let Some(state) = self.verified(&replica, *proof, names, least).await else { continue };
             heard.push((replica, state.header().clone()));
-            // Former members can certify any state of their time, so the present voters have to name theirs too.
+            // Former members can certify any state of their time, so the present voters have to confirm such a state.
             let same = heard.iter().filter(|(_, it)| it == state.header()).map(|(by, _)| by);
-            // A quorum can certify any state at all.
+            // A colluding quorum can certify any state, so a client with own replicas needs one of them to confirm it.
             let is_trusted = same.clone().any(|by| self.takes_word_of(by))
                 && (state.checkpoint().height() > self.last_change()
                     || self.agreement(same).is_some()

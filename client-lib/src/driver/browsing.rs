@@ -32,7 +32,7 @@ pub(crate) enum NotAsked {
 }
 
 /// The queries in flight, by the replica's key and token. Each has a caller that waits, or is removed with the next query.
-/// An id would not do, because a quorum can give that of the client's own replica to another key at any moment.
+/// Replica ids are not safe to use here, because a quorum can give the id of the client's own replica to another key at any moment.
 pub(super) type Queries = BTreeMap<(PublicKey, u64), oneshot::Sender<Result<Reply, NotAsked>>>;
 
 impl Driver {

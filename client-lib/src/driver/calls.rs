@@ -1,4 +1,4 @@
-//! Hands the calls of the library to the core, and turns their ends into results and errors.
+//! Hands the calls of the library to the core, and turns their outcomes into results and errors.
 
 use conclave_consensus::clients::client::client_core::{CallTime, Callers, Failure, Order, Proven};
 use conclave_consensus::clients::client::page_reader::{Freshness, Paged};

@@ -32,7 +32,7 @@ pub(super) struct SessionFiles {
     turn: Option<(Turn, Instant)>,
     /// Whether the last attempt to open a session failed because this process got no file, or no turn.
     is_waiting: bool,
-    /// Whether another process had what this one lacked then. Otherwise no replica was connected.
+    /// Whether that attempt failed because other processes held the files or the turn, and not for lack of a connection.
     is_contended: bool,
 }
 
@@ -136,7 +136,7 @@ impl Driver {
         let timeout = |it: &OrderCaller| it.deadline.saturating_duration_since(it.called);
         // Without a connection this process could not use the turn, and would only hold up the others.
         let is_connected = self.core.connected().next().is_some();
-        // A request that left at the last moment would time out with an unknown outcome, instead of being unsent.
+        // A request sent just before its deadline would time out with an unknown outcome. It is better to fail it unsent.
         let is_late = files.is_contended
             && self.core.waiting().all(|it| it.called.elapsed() >= timeout(it) / 10 * 9);
         let base =

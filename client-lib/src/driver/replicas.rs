@@ -1,4 +1,4 @@
-//! The driver's links to the replicas, and the errors for callers that too few of them serve.
+//! The driver's links to the replicas, and the errors that callers get when too few replicas serve them.
 
 use crate::own_replicas;
 use conclave_config::ConfigError;
@@ -124,7 +124,7 @@ impl Driver {
         ClientError::Unreachable { answered, of, needed: sizes.f_plus_one(), unknown, why }
     }
 
-    /// Why the word of an own replica is missing, if it is.
+    /// Why none of the client's own replicas confirms results; `None` if that is not the problem.
     fn own_trouble(&self) -> Option<String> {
         let own = self.core.members().own();
         let Some(id) = own.ids().first() else { return self.why_no_own_voter() };

@@ -84,7 +84,7 @@ impl KeepAlive {
         if is_kept { Ok(lease) } else { Err(LeaseLost::Expired) }
     }
 
-    /// Waits for a later renewal than this one; for ever if the lease is lost. Cancel safe.
+    /// Waits for a renewal after `known`. Never returns if the lease is lost. Cancel safe.
     #[doc(hidden)]
     pub async fn renewal_after(&self, known: Lease) -> Lease {
         if self.held.clone().wait_for(|held| held.lease != known).await.is_err() {

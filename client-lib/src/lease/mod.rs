@@ -46,10 +46,10 @@ pub struct Lease {
     pub id: LeaseId,
     /// Its time to live.
     pub ttl: Duration,
-    /// Until then it does not expire, though it may be revoked. The time counts from before the request was sent: a
+    /// The lease does not expire before this instant, though it may be revoked. The time counts from before the request was sent: a
     /// reply may be late, and the replicas' timers have been running meanwhile.
     ///
-    /// An `Instant` misses the time for which the machine is suspended, so prefer [`Self::remaining`].
+    /// An `Instant` does not count the time for which the machine is suspended, so prefer [`Self::remaining`].
     pub valid_until: Instant,
     /// The revision of the store at the grant or renewal.
     pub revision: Revision,
@@ -69,7 +69,7 @@ pub struct TimeToLive {
 }
 
 impl Lease {
-    /// The time for which it is still sure not to expire. It also runs out while the machine is suspended.
+    /// The remaining time in which the lease is guaranteed not to expire. It also runs out while the machine is suspended.
     #[must_use]
     pub fn remaining(&self) -> Duration {
         let sent = self.valid_until.checked_sub(self.ttl).unwrap_or(self.valid_until);
@@ -140,7 +140,7 @@ impl Client {
     }
 
     /// Lists all leases in the order of their ids, with the revision of the store. More than 1,024 are read in pages,
-    /// and one that begins or ends meanwhile may or may not be listed.
+    /// and a lease that begins or ends meanwhile may or may not be listed.
     ///
     /// # Errors
     /// When no quorum replies in time.

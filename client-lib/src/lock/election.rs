@@ -24,7 +24,7 @@ pub struct Leaders {
 }
 
 impl Client {
-    /// Waits until this process leads the election `name`, in which it proposes `value`. All else is as for
+    /// Waits until this process leads the election `name`, in which it proposes `value`. Otherwise it works like
     /// [`Self::lock`].
     ///
     /// # Errors
@@ -84,8 +84,8 @@ impl Leadership {
 }
 
 impl Leaders {
-    /// Returns the present leader at first, and then waits until the leader or its value is another. `None` means that
-    /// nobody leads. Of changes that follow each other quickly, only the last may be returned. Safe to cancel.
+    /// The first call returns the current leader. Each later call waits until the leader or its value changes. `None` means that
+    /// nobody leads. If changes follow each other quickly, all but the last may be skipped. Safe to cancel.
     ///
     /// # Errors
     /// As [`Client::list`]. Only the first call times out; later ones wait for the cluster.

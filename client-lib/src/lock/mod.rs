@@ -46,7 +46,7 @@ pub enum LockError {
 
 impl Client {
     /// Waits for the lock `name`, however long that takes. Contenders get it in the order of their arrival. If this
-    /// process dies, the lock passes on after `ttl`. Dropping the future leaves the line.
+    /// process dies, the lock passes on after `ttl`. Dropping the future leaves the queue.
     ///
     /// The client must be authorized to write keys under `name/`.
     ///

@@ -24,7 +24,7 @@ use crate::error::ClientError;
 const ANNOUNCEMENT_TIME: Duration = Duration::from_secs(1);
 
 impl Client {
-    /// Reads the sealed prefixes. The list has every change that was final before the call, unless the client reads stale.
+    /// Reads the sealed prefixes. The list includes every change that was final before the call, unless the client uses stale reads.
     ///
     /// # Errors
     /// As [`Self::transact`].
@@ -33,7 +33,7 @@ impl Client {
         Ok(self.known_seals())
     }
 
-    /// The sealed prefixes, as a write finds them now. That usually takes no read.
+    /// The list of sealed prefixes that a write would use now. The replicas announce it, so this usually needs no read.
     ///
     /// # Errors
     /// As [`Self::transact`].
@@ -72,7 +72,8 @@ impl Client {
         }
     }
 
-    /// Returns once the client may send a value by its list: a quorum announces that, or it was read after this call began.
+    /// Returns once the client's list of seals is safe to use for a write: a quorum announces the same list, or the list was read
+    /// after this call began.
     pub(super) async fn confirm_list(&self, called: Instant) -> Result<(), ClientError> {
         let state = self.seal_state();
         let list = || state.keyring.read().announcement();
@@ -210,7 +211,7 @@ impl Client {
         let height = completion.proof.block.header.height;
         match completion.outcome {
             Outcome::Executed(result) => Ok((height, decode(&result)?)),
-            // That is how such a cluster refuses an owner.
+            // That is how a cluster before version 4 refuses an owner.
             Outcome::Refused(Refusal::Role { .. }) => Ok((height, None)),
             Outcome::Refused(refusal) => Err(ClientError::Refused(refusal)),
             Outcome::Duplicate { height, .. } => Err(ClientError::answer_gone(height)),

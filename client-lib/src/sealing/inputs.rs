@@ -10,8 +10,9 @@ use crate::client::Client;
 use crate::error::ClientError;
 
 impl Client {
-    /// Encrypts JSON for the recipients of a sealed prefix, as a part of a call. The envelope commits this client's organization to
-    /// the value, for the subject `about`. Each call makes another one, so a repeated call has to reuse the first.
+    /// Encrypts JSON for the recipients of a sealed prefix, as a part of a call. The envelope commits this client's organization
+    /// to the value, for the subject `about`. This function returns a different envelope each time, so reuse the first envelope
+    /// when you retry an application call.
     ///
     /// # Errors
     /// If the text is not JSON or the prefix is not sealed, and as [`Self::put`] under that prefix.
@@ -34,8 +35,8 @@ impl Client {
         self.with_secrets(&[prefix.as_bytes()], called, wrap).await
     }
 
-    /// Copies JSON onto one line, and adds the field `$opened` with its value to each envelope that this client can decrypt and that
-    /// fits its commitment. Any such field that the JSON had is removed.
+    /// Returns the JSON on one line, with the plaintext in a new field `$opened` of each envelope that this client can decrypt
+    /// and that matches its commitment. Any such field that the JSON had is removed.
     ///
     /// # Errors
     /// If the text is not JSON, or the cluster cannot be asked for a secret.
@@ -43,7 +44,8 @@ impl Client {
         self.open_envelopes(json, value_of).await
     }
 
-    /// As [`Self::open_json`], but `$opened` is the opening, with which a call shows the value to the application and to everybody.
+    /// As [`Self::open_json`], but `$opened` holds the envelope's opening. Passing the opening in a call reveals the value to the
+    /// application, and so to everybody.
     ///
     /// # Errors
     /// As [`Self::open_json`].

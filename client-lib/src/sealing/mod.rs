@@ -5,8 +5,8 @@
 //!
 //! - A write fails with [`ErrorKind::Sealed`](crate::ErrorKind::Sealed) if the client cannot encrypt it, and nothing is sent. So
 //!   does a request that compares or sorts sealed values. [`Client::compare_and_swap`] works, because it compares in the client.
-//! - A read returns a value that it cannot decrypt as its envelope, so that one such value ends no listing and no watch.
-//!   [`Client::protection`] tells it from a plain one, and [`Client::open`] says why.
+//! - If a read cannot decrypt a value, it returns the envelope, so that one such value does not fail a whole listing or watch.
+//!   [`Client::protection`] tells an envelope from a plain value, and [`Client::open`] says why decryption failed.
 //!
 //! ```no_run
 //! use conclave_client_lib::sealing::Protection;
@@ -53,8 +53,8 @@ pub enum Protection {
 }
 
 impl Client {
-    /// The protection of a value that this client has read. For a past value, `modified` is the revision that wrote it, because a
-    /// key may have had plain values before its prefix was emptied and sealed.
+    /// The protection of a value that this client has read. For a past value, `modified` is the revision that wrote it, which
+    /// matters because a key may have had plain values before its prefix was emptied and sealed.
     #[must_use]
     pub fn protection(&self, key: &[u8], value: &[u8], modified: Option<Revision>) -> Protection {
         match self.seal_state().keyring.read().list().over(key) {

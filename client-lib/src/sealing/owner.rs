@@ -55,7 +55,7 @@ impl Client {
     /// another key, as it should after a client was revoked.
     ///
     /// # Errors
-    /// When the client is not an owner, its key is in an agent, or the cluster is below version 4.
+    /// When the client is not an owner, its key is in `ssh-agent`, or the cluster is below version 4.
     pub async fn recipient(&self, next: bool) -> Result<Signed<Recipient>, GovernError> {
         let ownership = self.ownership().await?;
         Ok(self.own_recipient(&ownership, next)?.0)
@@ -65,7 +65,7 @@ impl Client {
     /// Returns the key files.
     ///
     /// # Errors
-    /// As [`Self::recipient`], when the home is not for its clients, and when a file cannot be written.
+    /// As [`Self::recipient`], when the home belongs to a node or to another organization's client, and when a file cannot be written.
     pub async fn hand_out_keys(
         &self,
         home: &Path,
@@ -75,7 +75,7 @@ impl Client {
         self.check_home(home, &ownership.organization).await?;
         let (own, key) = self.own_recipient(&ownership, false)?;
         let mut keys = BTreeMap::from([(own.value.number, Arc::new(key))]);
-        // A prefix has an earlier key until its owner has added the new recipient file.
+        // A prefix keeps using an earlier key until its owner has added the new recipient file.
         for seal in &ownership.seals.prefixes {
             let generation = self.generation(seal.prefix.as_bytes()).await?;
             let recipients = generation.iter().flat_map(Generation::recipients);
@@ -168,8 +168,8 @@ impl Client {
         Ok(generation)
     }
 
-    /// Trusts the newest generation of a prefix although it does not follow from the one that this home has seen. The sealing
-    /// organization has to confirm `fingerprint` by some other way than through the cluster.
+    /// Trusts the newest generation of a prefix although it does not follow from the one that this home has seen. Get
+    /// `fingerprint` directly from the sealing organization, not through the cluster.
     ///
     /// # Errors
     /// When the prefix has another fingerprint, or the home cannot be written.
@@ -229,7 +229,7 @@ impl Client {
         Err(ClientError::Invalid(why))
     }
 
-    /// The present key of this owner, or the next one. The ledger tells its number too, so the home needs no backup.
+    /// The present key of this owner, or the next one. The ledger records the key's number, so the home needs no backup.
     fn own_recipient(
         &self,
         Ownership { seals, organization, .. }: &Ownership,

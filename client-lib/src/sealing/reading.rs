@@ -57,8 +57,8 @@ impl Client {
         Ok(disclosure)
     }
 
-    /// Decrypts what it can of a result. If the cluster does not tell the secrets, a read fails. A write has taken effect, so
-    /// it must not, and its result keeps the envelopes.
+    /// Decrypts as much of a result as possible. If the secrets cannot be fetched, a read fails. A write has already taken
+    /// effect, so it succeeds, and its result keeps the envelopes.
     pub(crate) async fn open_result<T: HasEntries + ?Sized>(
         &self,
         result: &mut T,
@@ -77,7 +77,7 @@ impl Client {
         if is_read { fetched } else { Ok(()) }
     }
 
-    /// Decrypts the events of an update without a read. Returns whether none is left that a read could help with.
+    /// Decrypts the events of an update with the secrets that are already known. Returns false if a read could help to decrypt more.
     pub(crate) fn open_update_now(&self, update: &mut Update) -> bool {
         if self.keeps_envelopes() {
             return true;
@@ -89,7 +89,7 @@ impl Client {
         left.is_empty() || self.missing(&self.seal_state().keyring.read(), &left, false).is_none()
     }
 
-    /// Decrypts the events of an update, however long the cluster is away. `None` if this client can no longer read.
+    /// Decrypts the events of an update, and waits for as long as the cluster is unreachable. `None` if this client can no longer read.
     pub(crate) async fn open_update(self, mut update: Update) -> Option<Update> {
         let left = Vec::from_iter(sealed_events(&mut update).flat_map(|it| self.open_known(it)));
         while let Err(error) = self.fetch_to_read(&left, Instant::now()).await {

@@ -11,8 +11,8 @@ use crate::client::{Client, Committed, Swapped};
 use crate::error::ClientError;
 
 impl Client {
-    /// The bytes that a write of this value stores: its envelope if the key lies under a seal, and otherwise the value. Each call
-    /// makes another envelope.
+    /// The bytes that a write of this value stores: its envelope if the key lies under a seal, and otherwise the value. The
+    /// envelope is different each time.
     ///
     /// # Errors
     /// As [`Self::put`].
@@ -34,7 +34,7 @@ impl Client {
         self.with_secrets(&[key], called, |keyring| keyring.secrets_to_write(key).map(drop)).await
     }
 
-    /// The request as it may be sent.
+    /// Returns the request with its sealed values encrypted, so that it is safe to send.
     pub(crate) async fn seal_request<'a, T: HasValues + Clone>(
         &self,
         request: &'a T,
@@ -88,7 +88,7 @@ impl Client {
         let (called, envelope) = (Instant::now(), self.seal(key, value.to_vec()).await?);
         let stored = self.clone().with_envelopes().with_consistency(Consistency::Linearizable);
         let (mut found, mut committed) = stored.get(key).await?;
-        // Each round follows another's write of the expected value, and the timeout ends them.
+        // The loop repeats only if another client has written the expected value again. The timeout ends it.
         loop {
             let Some(entry) = found else { return Ok((Swapped::No(None), committed)) };
             let opening = self.open(key, &entry.value).await?;

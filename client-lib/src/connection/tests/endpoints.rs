@@ -20,7 +20,7 @@ fn cluster(number: u8) -> Digest {
     Digest::from_bytes([number; 32])
 }
 
-/// A replica that greets its clients and does nothing else, unless it is on a slow line.
+/// A replica that greets its clients and does nothing else, unless it is on a slow link.
 struct Replica {
     alpn: &'static [u8],
     version: u16,
