@@ -4,7 +4,7 @@ use conclave_consensus::common::membership::{Genesis, Member};
 use serde_json::{Value, json};
 use std::fmt;
 
-/// A replica that has signed something. Its text is `replica 3 of Harbor` only if the genesis lists its key.
+/// A replica that has signed something. It is displayed as `replica 3 of Harbor` only if the genesis lists its key.
 #[derive(Clone, Copy, Debug)]
 pub struct Attribution<'a> {
     member: &'a Member,

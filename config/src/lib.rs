@@ -1,6 +1,6 @@
 //! Parses files and command lines into domain values: a caller gets a checked value, or one clear error.
 //!
-//! Three files make a cluster, and each is read by one function that gives a checked value or says what is wrong:
+//! Three files configure a cluster:
 //!
 //! | file           | read by                       | who has it                                              |
 //! |----------------|-------------------------------|---------------------------------------------------------|
@@ -13,8 +13,8 @@
 //! `node.toml` and `client.toml` may pin it, and generated ones do.
 //!
 //! Members change after the genesis. A key enters with a [`join_file`], and a home learns the present replicas from its
-//! [`members_file`]. A node's home also has a [`consent_file`], an [`owner_file`] and the [`replica_keys`]. They are files
-//! of their own, because earlier releases refuse a `node.toml` or `client.toml` with keys that they do not know.
+//! [`members_file`]. A node's home also has a [`consent_file`], an [`owner_file`] and the [`replica_keys`]. These are separate
+//! files, because earlier releases refuse a `node.toml` or `client.toml` with keys that they do not know.
 //!
 //! | module       | what it has                                                                  |
 //! |--------------|------------------------------------------------------------------------------|

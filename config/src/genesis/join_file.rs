@@ -13,7 +13,7 @@
 //!
 //! A *complete* join file is a replica's, followed by the tables `[owner]` and `[client]` with the statements of those
 //! keys, and by `[terms]` with the organization's `prefix` and the client's `signature` over everything. A genesis has
-//! that client's key, so only its holder can name an owner for that fingerprint.
+//! that client's key, so nobody else can change the owner without changing the fingerprint of the genesis.
 //!
 //! A statement has exactly one text, the one that [`render`] gives. Only line ends, empty lines and the white space around a line
 //! may differ. So no comment that somebody added on the way can mislead the owner who reads the file.

@@ -12,9 +12,9 @@
 //! | `owner.toml`, `owner/`, `complete.join` | yes |    | see [`owner_file`] |
 //! | `replica.join`, `next-key` | yes | | see [`replica_keys`] |
 //!
-//! `node.toml` or `client.toml` gets its name last. So a directory that a crash or a full disk left half made is no
-//! home yet, and `init` does not refuse to make it again: `node.toml.partial` without `node.toml` tells that no replica
-//! ever ran on the journal beside it.
+//! `node.toml` or `client.toml` gets its name last. So a directory that a crash or a full disk left half made is not yet a home,
+//! and `init` does not refuse to make it again: `node.toml.partial` without `node.toml` tells that no replica ever ran on the
+//! journal beside it.
 
 pub(crate) mod addresses;
 pub mod client_config;
