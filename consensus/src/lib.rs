@@ -4,16 +4,16 @@
 //! |----------------|------------------------------------------------------------------------|
 //! | [`common`]     | the types, messages, members and quorums that all other folders share  |
 //! | [`agreement`]  | decides which batch comes next: PBFT, Tendermint, Raft and relatives   |
-//! | [`execution`]  | makes blocks and a state of the decided batches                        |
+//! | [`execution`]  | executes the decided batches, which yields the blocks and the state    |
 //! | [`state_sync`] | fetches certified state for replicas that are far behind               |
-//! | [`clients`]    | what clients ask, are told and can prove                               |
+//! | [`clients`]    | the protocol between clients and replicas, and receipts                |
 //! | [`host`]       | ties the parts of a process together                                   |
 //!
 //! A folder imports only from those above it in this table. Reading order: [`common`], [`agreement::engine`],
 //! [`agreement::replica`], then one engine. Papers: Castro and Liskov, "Practical Byzantine Fault Tolerance" (OSDI'99),
 //! cited as OSDI'99 §x throughout.
 //!
-//! `reached!` and `mistake!` serve the simulator: outside it the first does nothing and the second is `false`, see
+//! The macros `reached!` and `mistake!` are for the simulator. In other builds, `reached!` does nothing and `mistake!` is `false`. See
 //! [`conclave_crypto::simulation`].
 
 #![warn(missing_docs)]

@@ -816,7 +816,7 @@ pub trait Engine: Send + fmt::Display {
     fn handle(&mut self, input: Input<Self::Message>) -> Vec<Effect<Self::Message>>;
 
     /// Looks at the connections to the peers. The caller does this before each [`Input::Tick`]; if it never does, the engine
-    /// takes all peers for connected and all frames for acknowledged.
+    /// assumes that all peers are connected and all frames acknowledged.
     fn observe_links(&mut self, _links: &dyn Links) {}
 
     /// Drops the waiting requests of a session that has no connection to this replica any more.
@@ -903,7 +903,7 @@ pub trait Engine: Send + fmt::Display {
     /// The engine's state, for people and metrics.
     fn status(&self) -> EngineStatus;
 
-    /// The timeout that this replica has learned its leaders to need, if that is longer than `view_change_timeout_ms`.
+    /// The timeout that this replica has learned to give its leaders, if it is longer than `view_change_timeout_ms`.
     fn learned_timeout_ms(&self) -> Option<u64> {
         None
     }

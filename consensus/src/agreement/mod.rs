@@ -1,12 +1,12 @@
 //! How replicas decide which batch comes next.
 //!
-//! [`engine`] defines the interface between an agreement protocol and everything else. [`replica`] runs an engine and
-//! holds back each effect until the records that it depends on are durable. The engines are [`pbft`] and
-//! [`tendermint`], which share [`byzantine`], and [`raft`]. All take the requests that they order from [`requests`], and
-//! slow down by `checkpoint_lag`, ask for checkpoints by `marks`, and learn of their connections through [`links`].
-//! [`installation`] decides when an engine that is far behind asks for a state. [`statements`] are what replicas sign,
-//! and [`evidence`] proves that a replica signed one that no correct replica signs. [`journaled`] reads what the
-//! journals of stopped replicas hold beyond a ledger.
+//! [`engine`] defines the interface between an agreement protocol and everything else. [`replica`] runs an engine and holds back
+//! each effect until the records that it depends on are durable. The engines are [`pbft`] and [`tendermint`], which share
+//! [`byzantine`], and [`raft`]. All engines take their requests from [`requests`], and learn of their connections through
+//! [`links`]. `checkpoint_lag` slows them down when checkpoints fall behind, and `marks` decides when they ask for one.
+//! [`installation`] decides when an engine that is far behind asks for a state. [`statements`] are what replicas sign, and
+//! [`evidence`] proves that a replica signed one that no correct replica signs. [`journaled`] reads what the journals of stopped
+//! replicas hold beyond a ledger.
 
 pub mod byzantine;
 mod checked_bundles;

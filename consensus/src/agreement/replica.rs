@@ -56,7 +56,7 @@ pub struct Replica<E: Engine> {
     /// The number of Persists emitted, and (`persists_durable`) how many of them are durable.
     persists: u64,
     persists_durable: u64,
-    /// Writes under way, each with the number of Persists that are durable once it is.
+    /// Writes in flight, each with the number of Persists that are durable once it is.
     writes: VecDeque<(WriteNumber, u64)>,
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Each client has a queue of its own, its lane. A request enters once, identified by its key. It leaves when a request
 //! with this key is decided, or when its client acknowledges the answer to it. Caps are counted per origin (the clients
-//! of this replica, or one peer that forwards requests), so that no origin can take the room of another. Within a lane,
+//! of this replica, or one peer that forwards requests), so that no origin can use up the capacity of another. Within a lane,
 //! forwarded and direct requests take turns, forwarded ones first: a primary cannot starve the requests that other
 //! replicas hold for a client, and a peer that replays old requests cannot starve the client.
 //!
@@ -12,9 +12,9 @@
 //! client its answer. And if a peer forwards a decided request, it does not know that the request was decided: the
 //! primary orders it again, which ends the peer's wait.
 //!
-//! Small and large requests wait apart (module `taking`), and those of a client that is gone are dropped (`abandoning`).
+//! Small and large requests wait in separate queues (module `taking`), and those of a client that is gone are dropped (`abandoning`).
 //!
-//! To serve clients in turn is fair only while all lanes are full. One client that fills every batch still makes the
+//! Serving clients in turn is fair only while all lanes are full. One client that fills every batch still makes the
 //! others wait, and clients that wait for answers send fewer requests meanwhile. So while several clients are active,
 //! each may have only about as many requests proposed and undecided as the others usually have (module `share`).
 
@@ -251,10 +251,10 @@ impl RequestQueue {
         Offered::New
     }
 
-    /// Whether the next batch should leave. `on_their_way` has the number of requests in each batch that is under way.
+    /// Whether the next batch should leave. `on_their_way` has the number of requests in each batch that is in flight.
     /// The next batch leaves when it is full or holds as many requests as all of those together; until then it waits
     /// and grows. A batch costs messages, signatures and syncs whatever its size, and under load many small batches
-    /// would leave less capacity for requests. With no batch under way the next one leaves at once, so that a request
+    /// would leave less capacity for requests. With no batch in flight the next one leaves at once, so that a request
     /// waits at most for what was proposed before it.
     #[must_use]
     pub fn worth_a_batch(
@@ -337,7 +337,7 @@ impl RequestQueue {
             .min()
     }
 
-    /// Starts anew for a new view or term, in which nothing is proposed yet. Only its leader sets `keep_forwarded`: all
+    /// Starts over for a new view or term, in which nothing is proposed yet. Only its leader sets `keep_forwarded`: all
     /// others keep only what their own clients sent. Nobody keeps a vote to end leases.
     pub fn restart(&mut self, keep_forwarded: bool) {
         self.shares = Shares::default();

@@ -31,7 +31,7 @@ pub struct Event {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Gap {
-    /// The consumer's next event is gone. The id is that of the last event that is.
+    /// The application has forgotten the consumer's next event. The id is that of the newest forgotten event.
     #[error(
         "the application has forgotten its events through {0}, and so the next one; read its rows again, and then follow the \
          events after that id"

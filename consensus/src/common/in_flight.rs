@@ -1,7 +1,7 @@
-//! The batches and requests that a connection has taken, and its other end has not acknowledged yet.
+//! The batches and requests that were handed to a connection, and that its other end has not acknowledged yet.
 //!
 //! Timers cannot tell a lost frame from a slow one, and a copy of a slow frame delays the original, which causes more
-//! copies. A connection can tell. So before a frame is sent, [`InFlight::begin`] is asked with its [`Payload`]s, and refuses
+//! copies. A connection can tell. So before a frame is sent, [`InFlight::begin`] is called with its [`Payload`]s, and refuses
 //! a copy. The [`Transmission`] that it returns travels with the frame, and ends when the transport frees the frame: QUIC
 //! does that once every byte is acknowledged. Then the payload may be sent again, since its receiver may have discarded it.
 //!

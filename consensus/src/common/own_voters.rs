@@ -1,4 +1,4 @@
-//! The voters without whose word a client accepts nothing.
+//! A client's own voters: it accepts a result only if one of them confirms it.
 //!
 //! f+1 equal replies include a correct one only while at most f replicas lie. A client that also demands the reply of its own
 //! organization's replica cannot be deceived by any number of others. The demand only adds to the usual counts, so it costs

@@ -31,7 +31,7 @@ impl Faults {
     }
 
     /// Whether signatures protect against faulty replicas: answers carry a proof for third parties, and lies can be
-    /// proven. Where no replica lies, a client believes the answer of one, and cannot prove that answer to others.
+    /// proven. Where no replica lies, a client accepts the answer of one, and cannot prove that answer to others.
     #[must_use]
     pub const fn replicas_may_lie(self) -> bool {
         matches!(self, Self::Byzantine)
@@ -104,7 +104,7 @@ impl Quorums {
         self.n + 1 - self.quorum()
     }
 
-    /// The size of the smallest set in which a replica tells the truth. A client believes an answer that so many
+    /// The size of the smallest set in which a replica tells the truth. A client accepts an answer that so many
     /// replicas give.
     #[must_use]
     pub const fn f_plus_one(self) -> usize {

@@ -33,12 +33,12 @@ impl ClusterVersion {
     /// Owners' keys are reserved, transactions have budgets, deployments name their code, and holders sign their
     /// fencing tokens.
     pub const THIRD: Self = Self(3);
-    /// Owners seal prefixes.
+    /// Owners can seal prefixes and configure applications, and modules can emit events.
     pub const FOURTH: Self = Self(4);
     /// The highest version that this build executes.
     pub const NEWEST: Self = Self::FOURTH;
 
-    /// Whether this version takes these operations for governance.
+    /// Whether this version treats these operations as governance.
     #[must_use]
     pub fn governs(self, operations: &[u8]) -> bool {
         match tagged::split(operations) {

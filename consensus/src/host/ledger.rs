@@ -398,7 +398,7 @@ impl<S: Storage, M: StateMachine, C> LedgerHost<S, M, C> {
     }
 
     /// Begins to fetch a certified state of height `least` or above it. Nothing is executed until the fetch ends. If a
-    /// fetch is under way already, only the height that it has to reach changes.
+    /// fetch is in progress already, only the height that it has to reach changes.
     fn fetch(&mut self, least: Sequence) -> Result<(), StorageError> {
         let number = self.executor.begin_fetch()?;
         self.sought = least;
@@ -581,8 +581,8 @@ impl<S: Storage, M: StateMachine, C> LedgerHost<S, M, C> {
         Ok(ReadOutput::Batch { read, found, reads, charge })
     }
 
-    /// Lets all other organizations read after a long query. Turns of clients are not enough, since an organization can add as
-    /// many as it likes. All owners count as one. Within an organization, this client's reads go last.
+    /// Lets all other organizations read after a long query. Serving clients in turn is not enough, since an organization can add
+    /// as many clients as it likes. All owners count as one. Within an organization, this client's reads go last.
     fn take_turns(&self, client: &ClientId, fuel: u64) {
         if fuel >= TURN_FUEL {
             let (registry, height) = (self.executor.registry(), self.executor.height());

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Sessions that one connection may attach to; the oldest is forgotten beyond that.
 const SESSIONS_PER_CONNECTION_MAX: usize = 64;
 
-/// Abandoned sessions that wait for the replica's next tick. The requests of further ones are ordered after all.
+/// The maximum number of abandoned sessions that wait for the replica's next tick. The requests of further ones are not dropped.
 const ABANDONED_MAX: usize = 4096;
 
 /// The attachments and questions for the status with which a client begins a connection and opens its session. They cost

@@ -1,7 +1,7 @@
-//! STATUS, and what replicas that are behind are sent. Takes the place of OSDI'99 §4.6.
+//! STATUS, and the messages that help a lagging replica to catch up. This takes the place of OSDI'99 §4.6.
 //!
 //! Every replica reports each second how far it has come. Replicas that are ahead send it what it lacks: the end of an
-//! epoch, a stable checkpoint, and whatever their engines add. Large messages it has to ask for, see `fetching`. A
+//! epoch, a stable checkpoint, and whatever their engines add. It has to request large messages itself, see `fetching`. A
 //! replica that is far behind a stable checkpoint fetches the state instead, see [`crate::state_sync`].
 
 use super::message::{Report, Shared};
@@ -93,8 +93,8 @@ impl<E: Hooks> Core<E> {
         self.now_ms.saturating_sub(self.delivered_ms) >= self.stalled_ms()
     }
 
-    /// The time without progress after which a replica is stalled, and the pause between its reports from then on. Help must
-    /// come within the view-change timeout, or a liar that keeps the next leader behind could have it blamed.
+    /// The time without progress after which a replica is stalled, and the pause between its reports from then on. Help must come
+    /// within the view-change timeout. Otherwise a liar could keep the next leader behind until the others suspect that leader.
     fn stalled_ms(&self) -> u64 {
         STATUS_MS.min(self.base_timeout_ms()) / 4
     }

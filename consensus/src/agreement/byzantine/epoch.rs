@@ -30,7 +30,7 @@ use std::sync::Arc;
 
 /// A Rejoin is sent this often until its epoch begins, milliseconds.
 const REJOIN_MS: u64 = 500;
-/// A member that has sent no Rejoin for so long asks no longer, milliseconds.
+/// A member no longer counts as asking to rejoin if it has sent no Rejoin for this many milliseconds.
 const ASKING_MS: u64 = 6 * REJOIN_MS;
 /// A Rejoin that execution refused is not proposed again for so long, milliseconds.
 const REFUSED_MS: u64 = 10_000;
@@ -294,7 +294,8 @@ impl<E: Hooks> Core<E> {
         self.epochs.unable.contains_key(&member)
     }
 
-    /// The members that keep asking to rejoin. One whose journal was found again stops, although it may not vote for a while.
+    /// The members that keep asking to rejoin. A member whose journal was found again stops asking, although it may not vote for
+    /// a while.
     pub(crate) fn asking_to_rejoin(&self) -> BTreeSet<ReplicaId> {
         let asking = self.epochs.unable.iter().filter(|(_, last)| self.now_ms < *last + ASKING_MS);
         asking.map(|(member, _)| *member).collect()

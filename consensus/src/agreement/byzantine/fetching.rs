@@ -35,7 +35,7 @@ const SLOW_PEER_MS: u64 = 10_000;
 const SUPPLY_MS: u64 = 20;
 
 impl<E: Hooks> Core<E> {
-    /// A wait that suits the base timeout, made to suit the learned one.
+    /// Scales a wait by the ratio of the learned timeout to the base timeout.
     fn scaled_ms(&self, wait_ms: u64) -> u64 {
         wait_ms * self.learned_timeout_ms() / self.base_timeout_ms()
     }

@@ -5,8 +5,9 @@
 //! lists the leaders that have let its timer expire. Among f+1 of them one is correct, so the timeout was too short: it
 //! doubles.
 //!
-//! Quick decisions do not lower it, or small requests would reset it before each new attempt at a large one. It halves only
-//! after a long time in which no further leader has failed. No timer pauses while bytes arrive, because a liar can drip them.
+//! Quick decisions do not lower the timeout, because small requests would then reset it before each new attempt at a large one.
+//! It halves only after a long time in which no further leader has failed. No timer pauses while bytes arrive, because a liar can
+//! send them arbitrarily slowly.
 
 use crate::common::types::ReplicaId;
 use conclave_crypto::{mistake, reached};
@@ -34,8 +35,8 @@ impl LearnedTimeout {
         self.learned_ms.map_or(base_ms, |learned_ms| learned_ms.max(base_ms))
     }
 
-    /// The timeout of this leader. One without a connection sends nothing slowly, and gets the base: otherwise a crash after a
-    /// slow spell would cost minutes.
+    /// The timeout of this leader. A disconnected leader cannot be in the middle of a slow transfer, so it gets the base timeout.
+    /// Otherwise a crash after a period of slow links would cost minutes.
     pub(super) fn of_leader(&self, leader: ReplicaId, base_ms: u64) -> u64 {
         if self.is_disconnected(leader) { base_ms } else { self.get(base_ms) }
     }

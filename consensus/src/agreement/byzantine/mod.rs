@@ -1,8 +1,8 @@
 //! The layer that the engines for Byzantine faults share: everything but the agreement on the next batch.
 //!
-//! Each engine owns one `Core`, which holds the epoch, the window, the queue of requests and the effects of the current
-//! step. Work that concerns the core alone is a method of it. Work in which the engine has a part is a function that takes
-//! the engine, such as `Core::deliver(engine)`, and calls the engine's `Hooks` at the points where that part is due.
+//! Each engine owns one `Core`, which holds the epoch, the window, the queue of requests and the effects of the current step.
+//! Logic that needs only the core is a method of `Core`. Logic that involves the engine is a function that takes the engine, such
+//! as `Core::deliver(engine)`, and calls the engine's `Hooks` for the steps that depend on the protocol.
 //!
 //! | file                      | what                                                                      |
 //! |---------------------------|---------------------------------------------------------------------------|

@@ -17,9 +17,9 @@
 //! Tendermint signs its proposal, prevote and precommit as the first three kinds, with the round as the view and zeros as
 //! the digest of nil.
 //!
-//! That holds while at most f replicas are faulty. The [`Verdict`] says what remains of it beyond that.
+//! Such a proof shows guilt as long as at most f replicas are faulty. The [`Verdict`] says what it still shows if more are.
 //!
-//! Of a pair the smaller body stands first, so that one pair has one encoding.
+//! In a pair the smaller body comes first, so that one pair has one encoding.
 
 mod fault;
 mod file;

@@ -5,7 +5,7 @@ use crate::common::message::kind;
 use conclave_crypto::mistake;
 use std::fmt;
 
-/// The weight of a proof.
+/// What a proof shows about its signer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Verdict {

@@ -2,7 +2,7 @@
 //!
 //! A Rejoin chooses the next primary, and each epoch restarts the timers. Where `rejoin_interval_ms` is short, two
 //! liars with neighbouring ids could thus lead for ever and order nothing else. So an epoch first serves what the one
-//! before has left waiting. Backups refuse a Rejoin that jumps this queue, and their timers then get to expire.
+//! before has left waiting. Backups refuse a Rejoin that jumps this queue, so that their timers can expire.
 //!
 //! Each replica judges by its own queue, and correct replicas may disagree for good: a liar can show its Rejoin to only
 //! some of them. So backups refuse only in the first f views of an epoch. By the next one a correct replica leads, or

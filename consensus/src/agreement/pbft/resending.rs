@@ -54,9 +54,9 @@ impl Pbft {
         }
     }
 
-    /// Sends a stuck peer this replica's votes of this view again, at the sequences that the peer lacks. A
-    /// proposal is sent again only if it is `patience_ms` old, and a large one not to a peer that has prepared it and only
-    /// waits for slower ones.
+    /// Sends a stuck peer this replica's votes of this view again, at the sequences that the peer lacks. A proposal is resent
+    /// only if it is at least `patience_ms` old. A large proposal is not resent to a peer that has already prepared it and is
+    /// only waiting for slower replicas.
     pub(super) fn resend_votes(&mut self, to: ReplicaId, report: &Report, patience_ms: u64) {
         if !self.core.can_sign() {
             return;

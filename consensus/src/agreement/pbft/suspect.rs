@@ -16,14 +16,14 @@
 //! A long wait alone is no reason to suspect the primary: under load a request waits for those before it, and a large
 //! batch takes time on the network. So there are two timers. Neither runs while this replica changes views or waits for
 //! an epoch to end. The first starts again whenever the log moves: when a batch with requests is decided, and when the
-//! next one is accepted or prepared here. It stands still while this replica's ledger is busy, because the primary's
+//! next one is accepted or prepared here. It is paused while this replica's ledger is busy, because the primary's
 //! ledger is busy then too, and a correct primary waits for it. It is also paused while the whole window is decided: no
 //! primary may propose until the next checkpoint is stable. The second runs on each client's oldest request and is
 //! longer: a primary that serves others may not leave out one client, nor one request of a client. Before the second
 //! timer expires, this replica reminds the primary, which may never have got the request.
 //!
 //! A replica that lacks decided batches cannot know which requests are overdue. So the request clock advances only to a
-//! time up to which this replica knows everything that was decided. The clock lags then, but does not stand still:
+//! time up to which this replica knows everything that was decided. The clock lags then, but does not stop:
 //! otherwise a primary that always keeps something from a replica would stop its timers for ever.
 //!
 //! # When view changes do not help
@@ -115,7 +115,7 @@ impl Suspecting {
         self.clock_ms + self.lag_ms
     }
 
-    /// Starts anew because a view was left or entered: the reasons to suspect its primary are void.
+    /// Starts over because a view was left or entered: the reasons to suspect its primary are void.
     pub(super) fn enter_view(&mut self, view: View, views_kept: usize) {
         self.heard.retain(|_, (suspected, _)| *suspected >= view);
         (self.faulty, self.has_seen_change) = (false, false);
@@ -152,7 +152,7 @@ impl Suspecting {
         }
     }
 
-    /// Starts anew in a new epoch, in which no SUSPECT of the old one counts.
+    /// Starts over in a new epoch, in which no SUSPECT of the old one counts.
     pub(super) fn start_epoch(&mut self, views_kept: usize) {
         self.heard.clear();
         self.epoch_ms = self.arrival_ms();
@@ -294,7 +294,7 @@ impl Pbft {
     /// Judges the view that is left. If it decided no request, timeouts may become longer at all replicas: those that joined
     /// the others saw no timer of their own expire, and would otherwise suspect the next primary first.
     pub(super) fn judge_view(&mut self) {
-        // No timer need have expired here: a primary has none, and gives up by itself when its proposal has grown too old.
+        // A view can fail without any timer expiring here: a primary has no timer, and gives up when its proposal is too old.
         let half_ms = self.core.learned_timeout_ms() / 2;
         let Suspecting { clock_ms, stood_ms, .. } = self.suspicion;
         let has_waited =

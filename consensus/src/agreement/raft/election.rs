@@ -44,7 +44,7 @@ pub(super) enum Role {
 /// The settings in which Raft's [relatives](super::family) differ from it.
 #[derive(Clone, Copy)]
 pub(super) struct Manner {
-    /// Whether the end of the election timeout begins an election of this file.
+    /// Whether the end of the election timeout begins one of Raft's own elections.
     pub(super) holds_elections: bool,
     /// Whether a follower waits for one to two election timeouts, and not for exactly one.
     pub(super) waits_at_random: bool,

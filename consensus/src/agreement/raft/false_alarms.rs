@@ -1,7 +1,7 @@
 //! Lengthens the election timeout where it expires although nobody has failed.
 //!
 //! A large batch fills a slow link. Heartbeats overtake it in the replica, but they wait in the router's queue or are lost there,
-//! and each new leader sends the batch from its beginning. Small entries are executed in between, so no term looks in vain.
+//! and each new leader sends the batch from its beginning. Small entries are executed in between, so every term seems to make progress.
 //!
 //! Nobody lies here, so a replica can tell: if the peer whose silence made its timer expire speaks again on the same connection,
 //! the timeout was too short, and doubles (Chandra and Toueg, 1996, §9.1). A crash doubles nothing.
@@ -13,7 +13,7 @@ use conclave_crypto::reached;
 /// The timeout halves after this many timeouts without a false alarm.
 const CALM_TIMEOUTS: u64 = 64;
 
-/// With the default limits this is longer than a silent connection lasts.
+/// With the default limits, this many doublings make the timeout longer than a connection's idle timeout.
 const DOUBLINGS_MAX: u32 = 4;
 
 /// The false alarms of one replica.
@@ -49,7 +49,7 @@ impl FalseAlarms {
         self.suspect.take_if(|suspect| *suspect == peer);
     }
 
-    /// Forgets a suspect whose connection has ended, and halves the timeout after a long calm.
+    /// Forgets a suspect whose connection has ended, and halves the timeout after a long time without false alarms.
     pub(super) fn tick(&mut self, links: &dyn Links, election_timeout_ms: u64, now_ms: u64) {
         self.suspect.take_if(|suspect| !links.is_connected(*suspect));
         if now_ms - self.changed_ms >= (election_timeout_ms << self.doublings) * CALM_TIMEOUTS {

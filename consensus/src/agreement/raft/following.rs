@@ -1,10 +1,10 @@
 //! §5.3, the follower's part: taking over the leader's log.
 //!
 //! Frames between two replicas can overtake each other. So an APPEND that begins beyond the end of the log waits a
-//! moment for the one before it: refusing it would make the leader compare the logs anew.
+//! moment for the one before it: refusing it would make the leader compare the logs again.
 //!
-//! APPENDs also wait while the log fills the memory and the ledger lags behind. The leader takes entries without an
-//! answer for entries on a slow link, and would send dropped ones again only after that time.
+//! APPENDs also wait while the log fills the memory and the ledger lags behind. They are not dropped, because the leader assumes
+//! that unanswered entries are still crossing a slow link, and would be slow to resend them.
 
 use super::Raft;
 use super::message::{Append, CheckpointDigest, Entry, Message, Position};

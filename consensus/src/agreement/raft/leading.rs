@@ -22,7 +22,7 @@ use std::sync::Arc;
 
 /// Bytes of entries in one APPEND, unless a single one is larger.
 pub(super) const APPEND_BYTES_MAX: usize = bytes(2 << 20);
-/// Bytes of entries on their way to one follower: half of what a follower queues of one peer's frames.
+/// Bytes of entries in flight to one follower: half of what a follower queues of one peer's frames.
 const IN_FLIGHT_BYTES_MAX: usize = bytes(16 << 20);
 
 /// The longest wait for an acknowledgement, milliseconds.
@@ -36,7 +36,7 @@ const SUPPLY_AGAIN_MS: u64 = 10_000;
 enum Flow {
     /// One APPEND at a time, until one is accepted.
     Probing {
-        /// Whether this APPEND is on its way.
+        /// Whether this APPEND is in flight.
         sent: bool,
     },
     /// Entries as they come.
@@ -157,7 +157,7 @@ impl Follower {
         self.next = self.next.max(self.matched.next());
     }
 
-    /// Compares the logs anew from this entry on. APPENDs that are on their way count as lost.
+    /// Compares the logs again from this entry on. APPENDs that are in flight count as lost.
     fn probe(&mut self, next: Sequence) {
         self.next = next.max(self.matched.next());
         self.flow = Flow::Probing { sent: false };
@@ -280,7 +280,7 @@ impl Raft {
         if reaches_no_majority || (majority > 1 && self.stalled()) {
             self.become_follower();
             if reaches_no_majority {
-                // The links failed and not the disks, so no vote is on its way for which to wait longer.
+                // The links failed and not the disks, so there is no slow vote that a longer wait would help.
                 self.wait_no_longer_than_plain();
             }
             return;
@@ -303,7 +303,7 @@ impl Raft {
         self.send(To::Others, message);
     }
 
-    /// Sends every follower the entries that it lacks, as many as may be on their way to it.
+    /// Sends every follower the entries that it lacks, as many as may be in flight to it.
     pub(super) fn replicate(&mut self) {
         let after = After::Persists(self.term_written);
         let (term, executed, now_ms) = (self.term, self.executed, self.now_ms);
@@ -482,7 +482,7 @@ impl Raft {
         }
     }
 
-    /// Sends entries again after a connection was established, since those on their way may be lost.
+    /// Sends entries again after a connection was established, since those in flight may be lost.
     pub(super) fn resume_follower(&mut self, peer: ReplicaId) {
         if let Some(follower) = self.follower_mut(peer) {
             let known = follower.matched > Sequence(0);
@@ -501,7 +501,7 @@ impl Raft {
         follower.decided = after;
         let follows = kept && after >= follower.matched;
         if follows && !follower.in_flight.is_empty() {
-            // The entries are on their way already. If they are lost, an answer to a heartbeat will show it.
+            // The entries are in flight already. If they are lost, an answer to a heartbeat will show it.
             return true;
         }
         follower.awaited_ms = now_ms;

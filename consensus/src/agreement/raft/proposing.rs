@@ -68,7 +68,7 @@ impl Raft {
     /// Forwards requests again that the leader has not committed for two election timeouts, so that clients need not
     /// notice: a FORWARD may be lost, or refused because the leader's queue is full. Large requests wait for one
     /// election timeout before they are forwarded at all. Over a slow link the first one may
-    /// still be on its way, so the pause grows with the bytes and doubles with each repetition. A follower that lacks
+    /// still be in flight, so the pause grows with the bytes and doubles with each repetition. A follower that lacks
     /// entries which its leader has executed forwards nothing again: it cannot tell which requests were committed, and
     /// the leader would commit them once more.
     pub(super) fn tick_forwarding(&mut self) {

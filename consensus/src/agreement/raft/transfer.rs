@@ -7,7 +7,7 @@ use super::{Raft, Role};
 use crate::agreement::engine::To;
 use crate::common::types::{ReplicaId, Term};
 
-/// A transfer under way. New requests wait meanwhile.
+/// A transfer in progress. New requests wait meanwhile.
 pub(super) struct Transfer {
     to: ReplicaId,
     /// The leader continues to lead if the transfer has not succeeded by then.

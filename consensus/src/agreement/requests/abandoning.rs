@@ -1,9 +1,9 @@
 //! Drops the requests of a session whose connection has closed. On a slow link an abandoned burst would otherwise hold up all
 //! other writes for minutes. A client that is still there sends its requests again when it reconnects.
 //!
-//! Three kinds stay. A proposed request stays until its batch is given up. One that a peer has forwarded too stays because that
-//! peer waits for it. And each client's oldest small request stays, or clients that give up early would never depose a leader
-//! that proposes nothing.
+//! Three kinds of request are kept. A proposed request stays until its batch is given up. A request that a peer has also
+//! forwarded stays, because that peer is waiting for it. And each client's oldest small request stays, because otherwise clients
+//! that give up early would never depose a leader that proposes nothing.
 
 use super::{Origin, RequestQueue};
 use crate::common::size::Size;
@@ -11,7 +11,7 @@ use crate::common::types::{ClientId, RequestNumber, SessionId};
 use conclave_crypto::{mistake, reached};
 
 impl RequestQueue {
-    /// Drops the requests that a session has sent to this replica, as far as they may go.
+    /// Drops the requests that a session has sent to this replica, except for the three kinds that are kept.
     pub(crate) fn abandon(&mut self, client: ClientId, session: SessionId) {
         let Some(lane) = self.lanes.get_mut(&client) else { return };
         let numbers = (session, RequestNumber(0))..=(session, RequestNumber(u64::MAX));
@@ -23,7 +23,8 @@ impl RequestQueue {
     }
 
     /// Handles a failed round where every replica proposes. A large request stays only if it came from a client that is still
-    /// connected. Forwarded ones would outlive their client; one that is still there sends them again.
+    /// connected. Forwarded large requests are dropped, since they could outlive their client. A client that is still connected
+    /// resends them.
     pub(crate) fn on_round_failed(&mut self) {
         self.large_first = false;
         for client in self.clients() {

@@ -29,7 +29,7 @@ pub(super) struct Pending {
     /// Whether the connection of its session has closed.
     pub(super) abandoned: bool,
     /// When the request was first forwarded to this primary or leader. Taken out once the primary proposes the request,
-    /// to measure the primary's delay. For a large request, when a small one would have been forwarded.
+    /// to measure the primary's delay. A large request is not forwarded at once, so this is when it began to wait for its reminder.
     pub(super) forwarded_ms: Option<u64>,
     /// When it was last forwarded, likewise.
     pub(super) sent_ms: u64,
@@ -46,7 +46,7 @@ pub(super) struct Lane {
     pub(super) pending: BTreeMap<Key, Pending>,
     /// How many of the pending requests are proposed, for each [`Route`].
     pub(super) proposed: [usize; Route::ALL.len()],
-    /// The requests of each [`Size`] wait apart, so that a small one need not wait for its client's large ones.
+    /// The requests of each [`Size`] wait in separate queues, so that a small one need not wait for its client's large ones.
     pub(super) queues: [Queues; Size::ALL.len()],
     /// Pending requests by their order of arrival.
     pub(super) arrivals: BTreeMap<u64, Key>,

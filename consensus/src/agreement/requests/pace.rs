@@ -6,8 +6,9 @@
 //! batch that took longer than half of the timeout halves it. While batches make use of the allowance, it doubles if twice the
 //! bytes would still take less than that, and otherwise rises a little.
 //!
-//! A request above the allowance cannot be split, so it leaves all the same. If its batch is given up, it stays on the links, and
-//! further attempts would pile up behind it. So the leader proposes no large request until a quorum has acknowledged that batch.
+//! A request above the allowance cannot be split, so it is proposed anyway. If its batch is given up, the bytes still occupy the
+//! links, and further attempts would pile up behind it. So the leader proposes no large request until a quorum has acknowledged
+//! that batch.
 
 use crate::agreement::links::Links;
 use crate::common::in_flight::Payload;
@@ -48,8 +49,8 @@ impl Pace {
         }
     }
 
-    /// How many bytes the next batch may hold while `on_their_way` bytes are in flight. Unless that is 0, it may hold one
-    /// request of any size.
+    /// How many bytes the next batch may hold while `on_their_way` bytes are in flight. Unless the result is 0, the batch may
+    /// hold one request of any size.
     #[must_use]
     pub fn room(&self, on_their_way: usize) -> usize {
         self.allowed.saturating_sub(on_their_way)

@@ -1,4 +1,4 @@
-//! Reminds the leader of large requests. Such a request most likely came from its client to the leader too, and copies would
+//! Reminds the leader of large requests. The client has most likely sent such a request to the leader too, and copies would
 //! delay its batch. So it is forwarded only when it is overdue, and one at a time: the leader cannot drop a forwarded request
 //! when its client leaves, so the reminders of a whole burst would outlive it.
 //!
@@ -13,7 +13,7 @@ use crate::common::types::ClientId;
 use conclave_crypto::reached;
 use std::sync::Arc;
 
-/// The large request that has the turn to be reminded of.
+/// The one large request for which this replica currently sends reminders.
 #[derive(Clone, Copy)]
 pub(super) struct Reminder {
     client: ClientId,
@@ -22,8 +22,8 @@ pub(super) struct Reminder {
 }
 
 impl RequestQueue {
-    /// The large request of which the leader is to be reminded, if it has had the turn for `pause_ms` and no batch that this
-    /// replica has seen holds it. The pause doubles each time. Clients take turns with their oldest requests.
+    /// The large request to forward to the leader now, if any. A request is due once it has had its turn for `pause_ms`, unless
+    /// this replica has seen it in a batch. The pause doubles each time. Clients take turns with their oldest requests.
     pub(crate) fn large_to_remind(
         &mut self,
         now_ms: u64,
@@ -68,7 +68,8 @@ impl RequestQueue {
     }
 }
 
-/// A client's oldest request, if that is large. An abandoned one that has stayed counts, since it keeps the leader's timer running.
+/// A client's oldest request, if that is large. An abandoned request that is still queued counts, since it keeps the leader's
+/// timer running.
 fn large_head(lane: &Lane) -> Option<&Pending> {
     lane.pending.get(&lane.oldest()?).filter(|it| it.size() == Size::Large)
 }

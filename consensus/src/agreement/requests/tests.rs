@@ -290,7 +290,7 @@ fn a_client_that_floods_gets_a_quarter_of_the_share_of_each_other_client() {
     assert_eq!(numbers(&first)[..8], [1, 1, 1, 1, 2, 2, 2, 2]);
     assert_eq!(queue.proposable(), 0, "requests beyond a client's share are not proposable");
     assert!(queue.take(1_024, 1 << 20).is_empty());
-    // The others' answers are on their way, and they have asked for nothing more yet.
+    // The others' answers are in flight, and they have asked for nothing more yet.
     decide(&mut queue, &first);
     let second = queue.take(1_024, 1 << 20);
     // The others' requests were pending in two of four samples.

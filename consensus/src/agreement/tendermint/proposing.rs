@@ -39,7 +39,7 @@ impl Tendermint {
     /// time is nearly up. The other replicas may not have it, and would stay idle.
     pub(super) fn forward_overdue(&mut self) {
         if self.core.queue.is_empty() && !self.has_work() {
-            // The requests that started the timer have left with their clients.
+            // The requests that started the timer were dropped when their clients disconnected.
             self.height.round.propose_ms = None;
         }
         if !self.ledger_is_behind() && !mistake!("overdue-requests-not-forwarded") {
@@ -188,7 +188,7 @@ impl Tendermint {
             && self.height.number <= base.plus(runs * self.core.sizes().f_plus_one() as u64)
     }
 
-    /// Makes the requests wait again that this replica proposed in the round that ends. Returns its batch, if it had proposed.
+    /// Requeues the requests that this replica proposed in the round that is ending. Returns its batch, if it had proposed.
     pub(super) fn take_back_proposal(&mut self) -> Option<Arc<Batch>> {
         let round = &mut self.height.round;
         let own = round.proposed_ms.take().and(round.proposal.as_ref())?;

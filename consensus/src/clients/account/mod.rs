@@ -1,7 +1,8 @@
 //! The account of a request and its result: all that a block or a receipt proves about them, as one JSON document.
 //!
 //! An account is not written by hand. It is the decoded request and result themselves, under the names of their fields and
-//! variants, so it cannot leave out a field, and two requests or results that differ have different accounts. Every view shows it.
+//! variants, so it cannot leave out a field, and two requests or results that differ have different accounts. Every command and
+//! page that displays a request shows its account.
 //!
 //! | field     | content                                                                              |
 //! |-----------|--------------------------------------------------------------------------------------|
@@ -172,8 +173,9 @@ impl Account {
     }
 
     /// The same facts as indented lines for people. Every text that somebody chose is in quotation marks, and has no character
-    /// that is invisible or moves the cursor. One of more than `characters_max` characters is cut, and `…` follows its closing mark.
-    /// If the request did not do what it reads like, a sentence says so first. Rows that are events are decoded at the end.
+    /// that is invisible or moves the cursor. One of more than `characters_max` characters is cut, and `…` follows its closing
+    /// mark. If the request did not have the effect that its text suggests, a sentence says so first. Rows that are events are
+    /// decoded at the end.
     #[must_use]
     pub fn outline(&self, characters_max: usize) -> String {
         let sentence = match &self.verdict {

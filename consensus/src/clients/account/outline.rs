@@ -156,7 +156,7 @@ impl Writer {
     }
 
     fn quoted(&mut self, text: &str) {
-        // JSON is easier to read between single marks.
+        // JSON is easier to read between single quotes.
         let mark = if text.contains('"') && !text.contains('\'') { '\'' } else { '"' };
         let mut characters = text.chars();
         quote(characters.by_ref().take(self.characters_max), mark, &mut self.out);

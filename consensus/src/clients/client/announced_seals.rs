@@ -53,7 +53,7 @@ impl AnnouncedSeals {
         self.suffice(knowing.map(|(voter, ..)| *voter), needed)
     }
 
-    /// Whether a quorum has announced any lists.
+    /// Whether a quorum has announced its lists, whether or not they are equal.
     #[must_use]
     pub fn are_of_a_quorum(&self) -> bool {
         self.lists.len() >= self.sizes.quorum()

@@ -47,7 +47,7 @@ pub struct MarkedHeader {
 }
 
 impl MarkedHeader {
-    /// A header that hangs on a checkpoint of the present voters.
+    /// A header that a checkpoint of the present voters proves.
     #[must_use]
     pub fn of(proven: &ProvenHeader) -> Self {
         Self { header: proven.header().clone(), mark: Mark::Proven, attestations: Vec::new() }

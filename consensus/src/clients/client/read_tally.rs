@@ -118,8 +118,9 @@ impl Tally<Position> {
     /// Takes out the result that `needed` voters have found, and returns it with the highest height that one of them
     /// named.
     ///
-    /// `f` of these voters may lie, so the state has the greatest height and the greatest time that f+1 of them have
-    /// reached. A liar can make a result look older than it is, but never newer. Nor is it newer than at an `own` replica.
+    /// `f` of these voters may lie, so the state has the greatest height and the greatest time that f+1 of them have reached. A
+    /// liar can make a result look older than it is, but never newer. The state is also never newer than that of an `own`
+    /// replica.
     pub(super) fn take_agreed(
         &mut self,
         needed: usize,

@@ -1,8 +1,8 @@
-//! The words with which a replica that waits to be admitted turns a client away.
+//! The message with which a replica that is waiting to be admitted closes a client's connection.
 //!
-//! Its ledger is empty, so it knows no owner of the cluster. Yet the owners who vote on it have to learn from the replica itself which
-//! keys are its organization's, because whoever relays its join file can add others. So it completes the handshake with any key, which
-//! proves its own, and closes the connection with these words.
+//! Its ledger is empty, so it knows no owner of the cluster. Yet the owners who vote on it have to learn from the replica itself
+//! which keys are its organization's, because whoever relays its join file can add others. So it completes the handshake with any
+//! key, which proves the replica's own key, and then closes the connection with this message.
 
 use crate::common::types::ClientId;
 use crate::common::wire;

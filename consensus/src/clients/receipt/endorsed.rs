@@ -114,8 +114,8 @@ impl EndorsedReceipt {
         }
     }
 
-    /// Adds those of these attestations that members of the block's epoch have made of it, and returns all such members that
-    /// attest it now. The proof of a value takes none.
+    /// Adds the attestations that are valid for this block and come from members of its epoch. Returns all members that now
+    /// attest the block. The proof of a value takes none.
     ///
     /// # Errors
     /// If the receipt's changes of members prove nothing.
@@ -161,7 +161,7 @@ impl EndorsedReceipt {
 
         let block = self.tally(genesis, self.header())?;
         let attesters = self.attesters(&block)?;
-        // A receipt without attestations hangs on its checkpoint, whose signers therefore vouch for the block.
+        // A receipt without attestations is proven by its checkpoint, whose signers therefore vouch for the block.
         if self.is_attested() || state_meets.is_err() {
             let block_meets = demand.check(&attesters, block.members().sizes());
             block_meets.or_else(|error| {

@@ -14,7 +14,7 @@
 //! | `epochs`       | changes of members: header, certificate, members                           |
 //!
 //! Bytes, digests, keys and signatures are lower-case hexadecimal. White space, the order of fields and the escapes in
-//! strings are free, because databases and tools write JSON anew. Every field and value has to be what `to_json`
+//! strings are free, because databases and tools write JSON again. Every field and value has to be what `to_json`
 //! writes, or wrote in an earlier release.
 
 use super::number::Number;
@@ -235,7 +235,7 @@ pub(super) fn embedded(receipt: &str) -> Box<RawValue> {
         .expect("a receipt's text is JSON")
 }
 
-/// A slice of `file` behind as many empty lines as precede it there, so that errors name the lines of the file.
+/// A slice of `file`, padded with leading empty lines so that the line numbers in errors are those of the file.
 pub(super) fn with_lines_of(file: &str, part: &str) -> String {
     let before = &file[..part.as_ptr().addr() - file.as_ptr().addr()];
     "\n".repeat(before.matches('\n').count()) + part

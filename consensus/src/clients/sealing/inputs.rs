@@ -49,8 +49,8 @@ impl Wrapped {
 
 /// Copies JSON onto one line without any field [`OPENED`], and then adds those that `open` gives. Numbers keep all their digits.
 ///
-/// A part below 128 levels, or an object with a name that is not Unicode, becomes a string. An error there would let one event stop
-/// all who read it.
+/// A part that is nested more than 128 levels deep, or an object with a name that is not Unicode, becomes a string. An error
+/// there would let one event stop all who read it.
 ///
 /// # Errors
 /// If the text is not JSON.

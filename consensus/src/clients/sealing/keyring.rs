@@ -122,7 +122,7 @@ impl Keyring {
     pub fn missing_to_write(&self, key: &[u8]) -> Option<Operation> {
         let seal = self.list.over(key)?;
         let trusted = self.trusted.get(&seal.prefix)?;
-        // No generation in between makes up for another signer.
+        // If the signer has changed, the client distrusts the seal anyway, so the generations in between are not read.
         let oldest = if trusted.signer == seal.signer {
             trusted.generation.saturating_add(1).min(seal.generation)
         } else {
@@ -131,8 +131,8 @@ impl Keyring {
         self.next_read(seal, oldest)
     }
 
-    /// The read that may help to decrypt this value. If it is the list, and that was just read, none does. `is_announced` says
-    /// whether a quorum announces the list.
+    /// The read that may help to decrypt this value. If this returns the read of the list although the list was just read, no
+    /// read will help. `is_announced` says whether a quorum announces the list.
     #[must_use]
     pub fn missing_to_read(
         &self,
@@ -150,8 +150,8 @@ impl Keyring {
         (chain.secret(id).is_none() && is_outdated).then_some(Operation::ListSeals)
     }
 
-    /// Takes a generation that was missing, with its secrets or the reason why the client cannot unwrap them. Only the newest
-    /// generation's count.
+    /// Takes a generation that was missing, with its secrets or the reason why the client cannot unwrap them. Only the secrets of
+    /// the newest generation are kept.
     ///
     /// # Errors
     /// If it is not the generation that the list or its successor names, or lacks its signature.

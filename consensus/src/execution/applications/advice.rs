@@ -30,8 +30,9 @@ pub enum Inquiry {
         /// The key below which the range ends.
         to: Option<ByteBuf>,
     },
-    /// A query at the client's time, unless the last block's is later. Otherwise no deadline would pass on a quiet cluster. Its
-    /// answer is not [`Advice`], but that of any query. Clients send it from cluster version 4 on, like the next two.
+    /// A query that runs at the client's time or the last block's, whichever is later. With block times alone, no deadline would
+    /// pass on a quiet cluster. Its answer is not [`Advice`], but that of any query. Clients send it from cluster version 4 on,
+    /// like the next two.
     Query {
         /// The application.
         application: String,

@@ -70,7 +70,8 @@ impl BlockFuel {
         *used += fuel + (LONG_CALL_WEIGHT - 1) * beyond;
     }
 
-    /// Stores the debts that the next block does not repay. An older row says no more than that.
+    /// Stores the debts that the next block will not repay in full. Smaller debts need no write, because any older row has also
+    /// run down to zero by then.
     pub(crate) fn finish(self, view: &mut dyn StateView) {
         let is_kept = self.has_debts() && !mistake!("debt-ends-with-its-block");
         for (organization, debt) in self.used.iter().filter(|_| is_kept) {

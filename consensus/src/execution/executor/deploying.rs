@@ -63,8 +63,8 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         Ok(Reply::Deployed { proposal, answer })
     }
 
-    /// The prefix and the module of an application that can be configured. A suspended one can, so that the owners can correct
-    /// a setting before they resume it.
+    /// The prefix and the module of an application that can be configured. That includes a suspended one, so that the owners can
+    /// correct a setting before they resume it.
     pub(super) fn configurable(
         &self,
         view: &dyn TableReader,

@@ -414,7 +414,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         self.vouched(executed, *attestation, positions)
     }
 
-    /// As [`Self::replies`], for a connection whose client believes this replica without a signature.
+    /// As [`Self::replies`], for a connection whose client trusts this replica without a signature.
     ///
     /// # Panics
     /// If there is no such position.

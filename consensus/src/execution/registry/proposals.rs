@@ -1,4 +1,5 @@
-//! Proposals and votes. Released and extended motions have a list each, and the same rules.
+//! Proposals and votes. The original motions and the extended ones of cluster version 4 are kept in separate lists, but follow
+//! the same rules.
 
 use super::governed::{Update, check_join, check_text};
 use super::{EVIDENCE, row_key};

@@ -132,8 +132,9 @@ impl Update<'_> {
         }
     }
 
-    /// Whether this key's only part is that this replica has named it as its next owner. The thief of a replica's key
-    /// sees each rotation before it is ordered, and could otherwise defeat it by such a notice.
+    /// Whether the key's only use is in a pending notice by which this replica names its next owner. Such a notice must not block
+    /// a rotation to the key: whoever has stolen the replica's key sees each rotation before it is ordered, and could otherwise
+    /// defeat it with a notice.
     fn yields_to_rotation(&self, replica: ReplicaId, key: &PublicKey) -> bool {
         let naming = self
             .state
@@ -145,8 +146,10 @@ impl Update<'_> {
             && !self.state.owners().contains(key)
     }
 
-    /// Allows one rotation and two moves a day, of which the second may correct the first. Each adds a link to every
-    /// later receipt. From version 3 on a third move may undo the second, so that a typo never costs a voter for a day.
+    /// Limits a replica to one key rotation and two changes of address a day, because each adds a link to every later receipt.
+    /// The second change of address lets an owner correct the first. From cluster version 3 on, the owner may also undo the
+    /// second by returning to the previous address, so that a typo does not leave a voter unreachable for a day. The previous
+    /// address is known from `leavers`, so this works only until the voters change again.
     fn note_change(&mut self, present: &Member, next: &Member) -> Result<(), Denial> {
         let now = self.now;
         let goes_back =

@@ -59,7 +59,7 @@ impl NodeCache {
     /// The first node below the top on the way to a path that has to be read from the storage, if there is one.
     pub(super) fn first_missing(&self, top: &[u8], path: &Digest) -> Option<Position> {
         let (mut node, mut subtree, mut position) = (top, &self.top, Position::default());
-        // Ends at a page at the latest.
+        // The loop ends at a page at the latest.
         while is_inner(node) && has_child(node, position.next_nibble(path)) {
             let nibble = position.next_nibble(path);
             position = position.child(nibble);

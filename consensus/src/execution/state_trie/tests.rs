@@ -1,5 +1,5 @@
 //! The trie against a model: whatever the order and batching of changes, the root is that of a trie
-//! built anew from the tables.
+//! built again from the tables.
 
 use super::*;
 use crate::execution::memory_storage::MemoryStorage;

@@ -34,8 +34,8 @@ const GRACE_MS: u64 = 1_000;
 /// after a renewal may count time before it, so this is less than [`GRACE_MS`].
 const STEP_MS_MAX: u64 = 500;
 
-/// The running time is made durable whenever it has grown by this fraction of what this process has counted. So however
-/// often a replica restarts or crashes, it forgets only a small part of each run, and one that keeps running seldom syncs.
+/// A process syncs the running time at intervals of an eighth of its uptime, within the bounds below. So a replica that keeps
+/// crashing loses only a small part of each run, and one that keeps running rarely syncs.
 const SYNC_FRACTION: u64 = 8;
 
 /// The bounds of the running time between two syncs, milliseconds.
@@ -173,7 +173,7 @@ impl LeaseTimers {
         let configuration = executor.configuration();
         let leases: Vec<_> = (self.unvoted.iter())
             .take_while(|(ends_ms, _)| ends_ms + GRACE_MS <= self.running_ms)
-            // A large vote would be forwarded only when it is overdue.
+            // Keep the vote small, because a large request is forwarded only when it is overdue.
             .take(Vote::leases_max(configuration.limits.request_bytes_max.min(LARGE_BYTES as u32)))
             .map(|(_, lease)| (*lease, self.timers[lease].renewal))
             .collect();

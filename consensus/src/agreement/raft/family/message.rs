@@ -14,7 +14,7 @@ use std::fmt;
 /// The number with which a [`Succession`] begins.
 const SUCCESSION: u32 = 256;
 
-/// A protocol that shares all with Raft but the change of its leader.
+/// A protocol that differs from Raft only in how it changes its leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Relative {

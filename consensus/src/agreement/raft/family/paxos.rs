@@ -1,8 +1,8 @@
-//! Paxos (Lamport, "Paxos Made Simple", 2001): any replica may stand, with a ballot that is its own.
+//! Paxos (Lamport, "Paxos Made Simple", 2001): any replica may stand for election, with a ballot that no other replica uses.
 //!
-//! PREPARE and PROMISE are phase 1, which runs once for the whole log. Each APPEND is a phase 2. As in Sequence Paxos (Ng,
-//! Haridi and Carbone, "Omni-Paxos", 2023), prefixes of a log are decided and not single slots. The paper leaves it open who
-//! stands; here a replica does after a random wait, if a majority misses the leader too.
+//! PREPARE and PROMISE are phase 1, which runs once for the whole log. Each APPEND is a phase 2. As in Sequence Paxos (Ng, Haridi
+//! and Carbone, "Omni-Paxos", 2023), prefixes of a log are decided and not single slots. The paper leaves open who stands for
+//! election. Here a replica stands after a random wait, if a majority has also lost contact with the leader.
 
 use super::super::Raft;
 use super::super::election::Manner;

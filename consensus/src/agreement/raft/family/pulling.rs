@@ -1,7 +1,7 @@
-//! How a candidate gets the best log among those of its promises.
+//! How a candidate gets the best log among the replicas that have promised to follow it.
 //!
 //! It asks for the entries after the last one that both logs may share, a part at a time, and takes them as a follower
-//! takes an APPEND. Only the source is no leader: so the candidate acknowledges nothing, and learns of no decision.
+//! takes an APPEND. But the source is not a leader, so the candidate acknowledges nothing, and learns of no decision.
 
 use super::super::leading::APPEND_BYTES_MAX;
 use super::super::message::{Append, Position};
@@ -26,7 +26,7 @@ impl Takeover<'_> {
         }
     }
 
-    /// Repeats the question. Entries that are still on their way are not sent twice.
+    /// Repeats the question. Entries that are still in flight are not sent twice.
     pub(super) fn pull_again(&mut self) {
         if let Some(pull) = self.state.candidacy.pull.filter(|_| self.is_candidate()) {
             self.pull(pull);
@@ -40,7 +40,7 @@ impl Takeover<'_> {
     }
 
     pub(super) fn on_pull(&mut self, from: ReplicaId, term: Term, after: Position) {
-        // In a later term this log may be another one than was promised.
+        // In a later term, this log may differ from the one that the promise described.
         if (self.raft.term, self.raft.vote) != (term, Some(from)) {
             return;
         }

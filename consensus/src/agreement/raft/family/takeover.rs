@@ -1,8 +1,8 @@
 //! How the candidate of a relative becomes the leader.
 //!
-//! A replica that misses its leader *polls* the others, in the way of its [`LeaderChange`], until that names a candidate and
-//! a term. The candidate *claims* the term, and each replica *promises* it to one candidate, whatever their logs. The
-//! candidate [pulls](super::pulling) the best log, and leads once its own log ends at or above those of a majority that has
+//! A replica that has lost contact with its leader *polls* the others, as its [`LeaderChange`] prescribes, until the poll yields
+//! a candidate and a term. The candidate *claims* the term, and each replica *promises* it to one candidate, whatever their logs.
+//! The candidate [pulls](super::pulling) the best log, and leads once its own log ends at or above those of a majority that has
 //! promised. That is the condition on which Raft elects, so Raft's proof of safety holds as it is.
 
 use super::super::Raft;
@@ -16,7 +16,7 @@ use crate::common::types::{ReplicaId, Term};
 use conclave_crypto::{mistake, reached};
 use std::collections::BTreeMap;
 
-/// A candidate that cannot get the best log leaves so many election timeouts to the others.
+/// A candidate that cannot get the best log waits this many election timeouts before it stands again.
 const SITS_OUT_TIMEOUTS: u64 = 4;
 
 /// The part in which the relatives differ: who stands, and for which term.
@@ -27,7 +27,7 @@ pub(super) trait LeaderChange: Send {
     /// Begins a poll: the election timeout has passed without a leader.
     fn on_timeout(&mut self, replica: &mut Takeover<'_>);
 
-    /// Sends again what may be lost, while there is no leader.
+    /// Resends messages that may have been lost, while there is no leader.
     fn repeat(&mut self, replica: &mut Takeover<'_>);
 
     /// Sees each message before the takeover does, unless this replica withholds its votes.

@@ -1,9 +1,9 @@
 //! Viewstamped Replication (Liskov and Cowling, "Viewstamped Replication Revisited", 2012, §4.2): the view's number says who
 //! leads.
 //!
-//! A replica that misses the primary sends START-VIEW-CHANGE. Once a replica has received that message from a majority, it
-//! enters the next view and sends DO-VIEW-CHANGE to the view's primary. The blank entry is START-VIEW. Unlike the paper's
-//! replicas these have disks, so they need no recovery protocol.
+//! A replica that has lost contact with the primary sends START-VIEW-CHANGE. Once a replica has received that message from a
+//! majority, it enters the next view and sends DO-VIEW-CHANGE to the view's primary. The blank entry is START-VIEW. Unlike the
+//! paper's replicas these have disks, so they need no recovery protocol.
 
 use super::super::Raft;
 use super::super::election::Manner;
@@ -52,7 +52,7 @@ impl LeaderChange for Vsr {
                 replica.raft.stand_instead();
             } else if term == replica.raft.term {
                 if self.wanting.insert(from, (last, primary)).is_none() {
-                    // It may have ignored this replica before its own timeout.
+                    // The sender may have ignored this replica's message, if that arrived before the sender's own timeout.
                     self.start_view_change(replica, To::One(from));
                 }
                 self.count(replica);

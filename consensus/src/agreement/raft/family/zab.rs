@@ -1,9 +1,9 @@
 //! ZAB (Junqueira, Reed and Serafini, "Zab: High-performance broadcast for primary-backup systems", 2011): the replicas first
-//! find the best log, and its holder stands.
+//! find the best log, and its holder stands for election.
 //!
-//! The election is ZooKeeper's: each replica tells the others the best candidate that it knows. The choice of a majority
-//! sends NEW-EPOCH, and ACK-EPOCH ends the discovery. The blank entry is NEW-LEADER, and requests wait until it is decided.
-//! Unlike ZooKeeper's, the log holds requests and not changes of state.
+//! The election is ZooKeeper's: each replica tells the others the best candidate that it knows. The candidate that a majority has
+//! chosen sends NEW-EPOCH, and ACK-EPOCH ends the discovery. The blank entry is NEW-LEADER, and requests wait until it is
+//! decided. Unlike ZooKeeper's, the log holds requests and not changes of state.
 
 use super::super::election::Manner;
 use super::message::{Choice, Succession};
@@ -13,7 +13,8 @@ use crate::common::types::{ReplicaId, Term};
 use conclave_crypto::mistake;
 use std::collections::BTreeMap;
 
-/// Each round in one term lasts a timeout longer than the one before, up to so many timeouts. It needs a round trip.
+/// Each round in one term lasts a timeout longer than the one before, up to this many timeouts, so that a slow round trip
+/// eventually fits.
 const ROUND_TIMEOUTS_MAX: u64 = 8;
 
 /// The election of one replica.
@@ -65,7 +66,7 @@ impl LeaderChange for Zab {
         if (self.round, self.choice) != before {
             self.notify(replica, To::Others);
         } else if is_new {
-            // It may have ignored this replica before its own timeout.
+            // The sender may have ignored this replica's message, if that arrived before the sender's own timeout.
             self.notify(replica, To::One(from));
         }
         self.count(replica);

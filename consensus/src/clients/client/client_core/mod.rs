@@ -1,6 +1,6 @@
 //! The whole client as one state machine without IO. The library runs it on sockets, and the simulator on its links.
 //!
-//! A [`ClientCore`] takes calls, frames, the fate of connections and the time. Its *driver* then calls
+//! A [`ClientCore`] takes calls, frames, changes of connections and the time. Its *driver* then calls
 //! [`ClientCore::flush`], and carries out the [`Effect`]s of [`ClientCore::poll`]. Sockets, files, the clock and randomness
 //! stay with the driver. It is therefore the driver that opens a session, when the core [wants one](ClientCore::wants_session).
 //!
@@ -135,8 +135,8 @@ impl<C: Callers> ClientCore<C> {
             && self.direct_reader.held() + self.quorum_reader.held() < CALLS_MAX
     }
 
-    /// Sends what has gathered since the last flush. Requests share a signature then, and reads a question. A driver that
-    /// knows of further reads or pages lets those go on gathering.
+    /// Sends what has gathered since the last flush. The requests share one signature, and the reads share one frame. If the
+    /// driver has more reads or pages to add, it can hold those back until the next flush.
     pub fn flush(&mut self, more_reads: bool, more_pages: bool, now_ms: u64) {
         self.serve_continuity(now_ms);
         if self.is_halted {

@@ -87,7 +87,7 @@ impl<C: Callers> ClientCore<C> {
         self.on_events(events, now_ms);
     }
 
-    /// Numbers or fails the first call of a queue. Returns whether it did.
+    /// Gives the first call of a queue a request number, or fails it. Returns false if it did neither.
     fn submit_first(&mut self, queue: Queue, now_ms: u64) -> bool {
         let Some(first) = self.waiting.first(queue) else { return false };
         let bytes = first.order.operations.len();

@@ -194,7 +194,7 @@ impl<C: Callers> ClientCore<C> {
 }
 
 impl CallTime {
-    /// When a read without a block gives up. The second half is kept for the ordered request that then follows.
+    /// The deadline of an unordered read: half of the call's timeout. The other half is left for falling back to an ordered read.
     fn halfway_ms(self) -> u64 {
         self.called_ms.midpoint(self.deadline_ms)
     }

@@ -8,7 +8,7 @@ use crate::execution::governance::seals::Seals;
 use conclave_crypto::versions::Capability;
 
 impl<C: Callers> ClientCore<C> {
-    /// The announcements that count now. An observer's do not, so its client always reads the list.
+    /// The announcements that count now. An observer's announcements never count, so the client of an observer always reads the list.
     #[must_use]
     pub fn announced_seals(&self) -> AnnouncedSeals {
         let (sizes, own) = (self.members.sizes(), self.members.own().clone());

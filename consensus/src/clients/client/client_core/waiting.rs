@@ -1,4 +1,4 @@
-//! The calls that the session has not numbered yet. Overload waits here, where a call can still fail without effect.
+//! The calls that the session has not numbered yet. Under overload, calls queue here, where they can still fail without any effect.
 
 use super::{CallTime, Order};
 use crate::common::size::Size;

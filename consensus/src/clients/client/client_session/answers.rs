@@ -18,7 +18,7 @@ use conclave_crypto::digest::Digest;
 use conclave_crypto::mistake;
 use std::sync::Arc;
 
-/// How often an OpenSession is made anew because another process of this client opened a session meanwhile.
+/// How often an OpenSession is made again because another process of this client opened a session meanwhile.
 const OPEN_ATTEMPTS_MAX: u32 = 16;
 
 /// First wait after a Busy, milliseconds; doubles each time.

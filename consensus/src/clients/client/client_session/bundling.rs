@@ -48,13 +48,13 @@ impl ClientSession {
         !awaits_primary && self.has_numbers() && self.window(size).admits(bytes, now_ms)
     }
 
-    /// Whether numbers are left beside those for renewals. All count from the oldest request without a reply, which on a slow
-    /// link may be a large one that many small ones have overtaken.
+    /// Whether request numbers are left, apart from those reserved for renewals. The window starts at the oldest request without
+    /// a reply, which on a slow link may be a large one that many small ones have overtaken.
     fn has_numbers(&self) -> bool {
         self.in_window() + RENEWAL_NUMBERS < REQUEST_WINDOW
     }
 
-    /// Whether the numbers are used up behind a request above this limit, which no replica accepts.
+    /// Whether the request numbers are used up because the oldest request exceeds this limit, so that no replica accepts it.
     pub(crate) fn is_stuck(&self, request_bytes_max: usize) -> bool {
         !self.has_numbers() && self.oldest_request_bytes().is_some_and(|it| it > request_bytes_max)
     }

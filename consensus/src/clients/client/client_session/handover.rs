@@ -4,7 +4,7 @@
 //! one, at once or years apart, and none of them can tell. Three rules make that safe:
 //!
 //! 1. The heir first sends the request that opened the session again. While the session is open, replicas reply from
-//!    their records, without a block. Otherwise the heir opens a session of its own, with its own nonce. So it does if
+//!    their records, without a block. Otherwise the heir opens a session of its own, with its own nonce. It also does so if
 //!    it cannot accept those replies.
 //! 2. The heir [salts](crate::common::salt) its numbers, so its requests are never taken for those of another heir.
 //! 3. If another heir has used a number, the request is refused as a conflict. It has not executed and never will, so

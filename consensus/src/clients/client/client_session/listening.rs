@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Requests that all replicas answer before some are told not to.
 const CALM: u64 = 16;
 
-/// Requests after which the choice is made anew, because a slow replica may have become quick.
+/// Requests after which the choice is made again, because a slow replica may have become quick.
 const CHOICE_LASTS: u64 = 4096;
 
 #[derive(Default)]

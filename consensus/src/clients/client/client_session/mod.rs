@@ -5,7 +5,7 @@
 //! has one session, however many requests are outstanding in it. It opens that session, or inherits it from the process
 //! before it by a [`Handover`].
 //!
-//! A result is believed when f+1 members attest the header of one block, and a Merkle path leads from the request's
+//! A result is accepted when f+1 members attest the header of one block, and a Merkle path leads from the request's
 //! digest and the result to that header's results root. A client that wants receipts checks the members' signatures;
 //! any other client knows from the connection which member attests. A signature is checked once per block and replica,
 //! only until f+1 are found, and only in frames that answer an outstanding request. Results are never stored before

@@ -63,7 +63,7 @@ impl ClientSession {
         }
     }
 
-    /// Takes a request out of its window. If that was overdue with it, the outage is over.
+    /// Takes a request out of its window. If the window was overdue because of this request, the outage is over.
     pub(super) fn leave_window(&mut self, number: u64, size: Size, now_ms: u64) {
         let replicas = self.replicas();
         if self.window(size).remove(number, replicas, now_ms) {
@@ -87,7 +87,7 @@ impl ClientSession {
         }
     }
 
-    /// Sends the requests again whose time has come.
+    /// Resends the requests that are due.
     pub(super) fn resend_due(&mut self, now_ms: u64) {
         for size in Size::ALL {
             if self.window(size).due_ms().is_some_and(|due_ms| due_ms <= now_ms) {
@@ -161,7 +161,7 @@ impl ClientSession {
         }
     }
 
-    /// Keeps those requests in their windows that the cluster's limit allows. No replica would answer the others, so
+    /// Keeps only the requests within the cluster's size limit in their windows. No replica would answer the others, so
     /// their windows would stay overdue for ever.
     pub(super) fn apply_limit(&mut self, now_ms: u64) {
         let Some(settings) = self.epochs.settings() else { return };

@@ -1,8 +1,8 @@
 //! The requests of one size that have no reply yet: how many may be in flight, and when they are sent again.
 //!
-//! A request that is numbered cannot be taken back, so overload has to wait outside. A window admits the bytes that it
-//! has completed in the last view-change timeout. That doubles with each round trip on a fast link, and keeps the queue
-//! in front of a slow one at about one timeout.
+//! A request that is numbered cannot be taken back, so under overload, calls have to wait before they get a number. A window
+//! admits as many bytes as it has completed in the last view-change timeout. That amount doubles with each round trip on a fast
+//! link, and keeps the queue in front of a slow one at about one timeout.
 //!
 //! A window has one timer, for its oldest request. When that expires the window is *overdue*: it admits nothing new and
 //! repeats only this request, so an outage costs the same however many callers wait.
@@ -99,8 +99,8 @@ impl Window {
         (fits || mistake!("window-admits-everything")) && !self.is_overdue()
     }
 
-    /// Whether a renewal may enter now. One that waited could cost its lease, so only an earlier one holds it up, and
-    /// only during an outage.
+    /// Whether a renewal may enter now. A delayed renewal could cost its lease, so it is held back only during an outage, and
+    /// only if another renewal was already admitted.
     pub(super) fn admit_renewal(&mut self) -> bool {
         let overdue = self.timer.as_mut().filter(|timer| timer.resends > 0);
         overdue.is_none_or(|timer| !std::mem::replace(&mut timer.has_renewal, true))
@@ -125,7 +125,7 @@ impl Window {
         }
     }
 
-    /// Removes a request. Returns whether the window was overdue with it.
+    /// Removes a request. Returns whether the window was overdue because of this request.
     pub(super) fn remove(&mut self, number: u64, replicas: usize, now_ms: u64) -> bool {
         let was_oldest = self.oldest() == Some(number);
         self.bytes -= self.requests.remove(&number).unwrap_or(0);
@@ -200,7 +200,7 @@ impl Window {
         self.response_time.timeout_ms(least_ms, resends, most_ms)
     }
 
-    /// The time that a slow link needs for the part of the oldest request that exceeds all whose time is known.
+    /// The extra time that a slow link needs if the oldest request is larger than any request that was measured so far.
     fn unmeasured_ms(&self, replicas: usize) -> u64 {
         let bytes = self.requests.values().next().filter(|_| self.size == Size::Large);
         slow_link_ms(replicas * bytes.map_or(0, |it| it.saturating_sub(self.measured_bytes)))

@@ -200,7 +200,7 @@ impl Watches {
         }
     }
 
-    /// Names the voters of which one has to confirm each change, and each silence.
+    /// Sets the client's own voters. One of them has to confirm each change, and each report that nothing has changed.
     pub fn set_own_voters(&mut self, own: OwnVoters) {
         self.out.own = own;
     }
