@@ -1,4 +1,4 @@
-//! Reads and writes the file of a key, whatever its format, so that no other user and no freed memory has the secret.
+//! Reads and writes the file of a key, whatever its format, without exposing the secret to other users or leaving it in freed memory.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read as _, Write as _};
@@ -20,8 +20,8 @@ pub struct KeyFile {
     owner: u32,
 }
 
-/// A text without what mail, editors and secret stores add or change: a byte order mark, empty lines, white space around a line,
-/// and the kind of line ends. The last line has no end.
+/// The text without the changes that mail, editors and secret stores make: a byte order mark, empty lines, white space around a
+/// line, and different line endings. The last line has no end.
 #[must_use]
 pub fn bare_lines(text: &str) -> String {
     let lines = text.trim_start_matches('\u{feff}').split(['\r', '\n']).map(str::trim);

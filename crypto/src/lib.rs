@@ -12,13 +12,13 @@
 //!    [`VerifyingKey`] is one that was checked. The difference is in the types, because a membership list or a request
 //!    carries claims, and only a checked key may verify anything.
 //! 3. [`signature`]: what a signature covers. Every signed message binds the protocol version, the cluster, the epoch
-//!    and its own kind, so that no signature can be replayed in another place than the one it was made for.
+//!    and its own kind, so that no signature can be replayed in another context.
 //! 4. [`merkle`]: a binary Merkle tree whose root binds the number of leaves (in the spirit of RFC 6962 §2.1).
 //! 5. [`versions`]: what a connection may carry beyond the first release.
 //! 6. `quic`, behind the default feature of that name: the same keys as TLS 1.3 identities, as raw public keys (RFC 7250),
 //!    without certificates or authorities; and the frames, limits and congestion control that node and client share.
 //! 7. [`envelope`] encrypts a value under a secret, and [`encryption_key`] wraps such secrets for their recipients.
-//! 8. [`cpu_time`] says what a process's CPU time was spent for, and [`signature::made`] how many signatures it made.
+//! 8. [`cpu_time`] says what a process's CPU time was spent for, and [`signature::made`] counts its signatures.
 //!
 //! # One rule of acceptance
 //!

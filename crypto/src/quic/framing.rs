@@ -1,6 +1,6 @@
 //! Frames on a QUIC stream, the hello that opens a connection, and the reasons for which one is closed.
 //!
-//! A QUIC stream is a row of bytes. Conclave cuts it into frames:
+//! A QUIC stream is a sequence of bytes. Conclave cuts it into frames:
 //!
 //! | bytes  | content                                    |
 //! |--------|--------------------------------------------|
@@ -23,7 +23,7 @@
 //! | 2     | replica that speaks, little endian; 65535 for a client                          |
 //! | 2     | replica that is spoken to, little endian; 65535 for a client                    |
 //!
-//! Magic and version keep their places in all versions, so that two versions can always tell each other why they part.
+//! Magic and version keep their places in all versions, so that two versions can always tell each other why they disconnect.
 //! Both sides must have the same one, so it has never changed: what connections carry beyond the first release is agreed
 //! on before the hello ([`versions`](crate::versions)).
 //!
@@ -79,7 +79,7 @@ pub enum FrameFault {
 #[derive(Debug)]
 pub struct FrameAssembler {
     payload_max: usize,
-    /// Header and the payload so far of the frame under way; empty between frames.
+    /// Header and the payload so far of the frame in progress; empty between frames.
     partial: Vec<u8>,
 }
 
@@ -99,7 +99,7 @@ impl FrameAssembler {
         !self.partial.is_empty()
     }
 
-    /// Payload bytes of the frame under way, once its header is complete.
+    /// Payload bytes of the frame in progress, once its header is complete.
     pub fn partial_length(&self) -> Option<usize> {
         let header = self.partial.get(..FRAME_HEADER)?;
         Some(u32::from_le_bytes(header.try_into().ok()?) as usize)
@@ -134,7 +134,7 @@ impl FrameAssembler {
         fault.map_or(Ok(()), Err)
     }
 
-    /// Adds bytes to the frame under way. Returns true once the frame is complete and in `frames`.
+    /// Adds bytes to the frame in progress. Returns true once the frame is complete and in `frames`.
     fn complete_partial(
         &mut self,
         rest: &mut Pieces<'_>,
