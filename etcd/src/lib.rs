@@ -7,14 +7,14 @@
 //! |---------------------------------------------------|--------------------------------------------------|
 //! | `server`, `listener`, `tls`                       | accepts connections                              |
 //! | `authority`, `huffman`                            | drops a header that the HTTP/2 server refuses    |
-//! | `caller`, `admission`                             | who asks, and whether it may                     |
+//! | `caller`, `admission`                             | identifies and authorizes the caller             |
 //! | `routes`, `methods`                               | maps each path to its handler                    |
 //! | `body`, `grpc`, `json`, `messages`                | reads requests and writes responses              |
 //! | `memory`                                          | bounds the size of responses                     |
 //! | `kv`, `watch`, `lease`, `election`, `maintenance` | etcd's services                                  |
 //! | `namespace`                                       | puts all keys under a prefix                     |
 //! | `probes`, `metrics`, `log`                        | monitoring                                       |
-//! | `gateway`, `exchange`                             | the state of all requests, and of one            |
+//! | `gateway`, `exchange`                             | shared state, and the state of one request       |
 //! | `status`                                          | etcd's codes and texts for errors                |
 //! | `cluster`, `own`                                  | the traits that `conclave gateway` implements    |
 

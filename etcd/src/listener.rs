@@ -31,7 +31,7 @@ pub(crate) enum Listener {
     Unix(UnixListener, Need),
 }
 
-/// Something without which no client gets through to a listener.
+/// Something that a listener needs in order to accept clients.
 #[derive(Clone)]
 pub(crate) enum Need {
     Certificate(Tls),

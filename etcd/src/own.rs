@@ -1,4 +1,4 @@
-//! The place of Conclave's own routes. They need the whole client, so `conclave gateway` implements them, and this crate
+//! The trait for Conclave's own routes. They need the whole client, so `conclave gateway` implements them, and this crate
 //! gives them its connections, guards, bounds and log.
 
 use bytes::Bytes;

@@ -13,7 +13,7 @@ use crate::listener::Need;
 use crate::log::is_news;
 use crate::maintenance::ETCD_VERSION;
 
-/// The time between two looks at what the listeners need.
+/// The interval at which the gateway checks what its listeners need.
 const WATCH_PAUSE: Duration = Duration::from_secs(5);
 
 /// The route's name in the metrics and its response; `None` for any other path.
@@ -48,7 +48,7 @@ pub(crate) async fn respond(
     })
 }
 
-/// Logs what keeps clients from the gateway, also if nobody probes it.
+/// Logs why clients cannot reach the gateway, even if nobody probes it.
 pub(crate) async fn watch(gateway: &Gateway) -> Infallible {
     loop {
         if let Some(reason) = own_trouble(gateway) {

@@ -148,7 +148,7 @@ impl Server {
             gateway.is_stopping.send_replace(true);
             let finished = async {
                 gateway.metrics.connections.released().await;
-                // Those who waited for locks withdraw on tasks of their own.
+                // Requests that were waiting for locks remove their keys in separate tasks.
                 gateway.metrics.streams.released().await;
             };
             if tokio::time::timeout(patience, finished).await.is_err() {
