@@ -1,8 +1,8 @@
 //! Applications as WebAssembly modules.
 //!
-//! `check` holds a module against our [`limits`], `meter` inserts the fuel counter, and the interpreter wasmi translates
+//! `check` validates a module against the [`limits`], `meter` inserts the fuel counter, and the interpreter wasmi translates
 //! the result. Each run then gets a fresh instance, whose `imports` lead to the same [`State`](conclave_application::State)
-//! that native code has. Neither the verdict nor the fuel depends on the interpreter's release.
+//! that native code has. Whether a module is accepted, and how much fuel it uses, do not depend on the interpreter's release.
 //!
 //! `docs/internals/modules.md` has the interface, and the rules with their reasons.
 

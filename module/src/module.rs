@@ -140,7 +140,7 @@ impl Module {
         let mut report = host::reported(rows, environment, arguments.input, |state| {
             let (fault, words) = match self.instantiate(state, arguments, Export::Run) {
                 Ok(End::Finished(status::CONFIGURED, reply)) if configures => return Ok(reply),
-                // The module has taken the kind for another, perhaps for `deploy`.
+                // The module has mistaken this kind of run for another, perhaps for `deploy`.
                 Ok(End::Finished(status::REPLY, _))
                     if configures && !mistake!("any-reply-configures") =>
                 {
