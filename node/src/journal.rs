@@ -264,7 +264,7 @@ impl Journal {
             // An earlier release wrote the log, or the process ended while the log grew.
             ring.grow_for(0)?;
         }
-        // Only now is the log fit to be needed again.
+        // Only now is it safe for a later start to depend on the log again.
         if expected.is_closed {
             let mut opening = WriteBatch::default();
             opening.delete(Table::Journal, KEY_CLOSED);

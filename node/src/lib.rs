@@ -1,4 +1,4 @@
-//! The node: storage, journal, transport and, around them, the process.
+//! The process that runs a replica, with its storage, journal and transport.
 //!
 //! [`server::run`] puts the parts together; [`runtime`] names the threads. A program with applications of its own
 //! passes them to [`main`].
@@ -29,6 +29,6 @@ pub use program::{command_line, main};
 
 /// The allocator for a program that calls [`main`], to be declared as its `#[global_allocator]`.
 ///
-/// Memory is often freed by another thread than the one that allocated it: one thread decodes a request, another
+/// Memory is often freed by a different thread from the one that allocated it: one thread decodes a request, another
 /// executes it, a third drops it. With glibc's allocator that takes a twelfth of a loaded node's time.
 pub use tikv_jemallocator::Jemalloc as Allocator;

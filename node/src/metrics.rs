@@ -137,7 +137,7 @@ pub struct Metrics {
     pub requests: Counter,
     /// The metrics of the journal's writes.
     pub journal: JournalMetrics,
-    /// The writes of the ledger that are under way.
+    /// The writes of the ledger that are in flight.
     pub ledger_disk: LedgerDisk,
     /// Protocol messages handed to the transport, a broadcast counting once.
     pub messages_sent: Counter,

@@ -1,4 +1,4 @@
-//! A client that asks for more than its line carries.
+//! A client that asks for more than its link carries.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot set its stage fails")]
 

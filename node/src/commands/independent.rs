@@ -1,4 +1,4 @@
-//! `conclave-node independent`: an organization stops relying on the other replicas, in its replica and in its clients.
+//! `conclave-node independent`: makes an organization's replica and clients stop relying on the other replicas.
 
 use super::{CommandError, tell};
 use conclave_config::home::client_config::{self, ClientConfig};

@@ -101,7 +101,7 @@ fn open_input(path: &Path) -> io::Result<File> {
     File::open(path)
 }
 
-/// Standard output, for bytes that are no text.
+/// Standard output, for bytes that are not text.
 fn binary_output() -> Result<File, CommandError> {
     if io::stdout().is_terminal() {
         let message = "standard output is a terminal; redirect it to a file, and run `kubectl exec` or `docker exec` without -t";

@@ -9,7 +9,7 @@
 //! | Segments retire oldest first. | A number hides earlier writes from the next start, and the replica votes twice. |
 //! | A segment is reused only after its flush. | Its records are neither in the log nor in a table file. |
 //! | A write that is larger than a segment follows all earlier records into RocksDB. | Its number hides them. |
-//! | A full ring spills into RocksDB. | Truncation needs a checkpoint, which needs votes, which need room. |
+//! | A full ring spills into RocksDB. | Truncation needs a checkpoint, which needs votes, which need space in the log. |
 
 use super::encoding::{
     KEY_LOG_BYTES, KEY_NUMBER, batch, decode_records, encode_key, encode_payload, payload_bytes,

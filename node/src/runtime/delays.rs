@@ -1,4 +1,4 @@
-//! Tells a cluster that decides nothing from one that has nothing to decide, and keeps the signs of links that are too slow.
+//! Tells a cluster that decides nothing from one that has nothing to decide, and records the symptoms of slow links.
 
 use conclave_consensus::clients::frames::client_wire::Transfer;
 use conclave_consensus::common::types::ReplicaId;

@@ -76,7 +76,7 @@ pub(crate) fn directory(data: &Path) -> PathBuf {
     data.join("evidence")
 }
 
-/// Adds the accusations that only files prove. The ledger has all others, but not those from before it was fetched anew.
+/// Adds the accusations that only files prove. The ledger has all others, but not those from before it was fetched again.
 pub(crate) fn add_from_files(data: &Path, genesis: &Genesis, accusations: &mut Vec<Accusation>) {
     let directory = directory(data);
     let entries = match std::fs::read_dir(&directory) {

@@ -9,7 +9,8 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
-/// Messages are noted for this many views beyond the current one: each of nine voters has a ballot among them. A peer that lies may name any view.
+/// Messages are noted for this many views beyond the current one, which covers a Paxos ballot for each of nine voters. The bound
+/// is needed because a faulty peer may name any view.
 const VIEWS_AHEAD: u64 = 9;
 
 /// Messages that arrive this long after a change has ended still belong to it. Later ones are for a replica that was

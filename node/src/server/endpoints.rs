@@ -112,7 +112,7 @@ pub(super) fn start_clients(
         abuse_budget: ingress.shared.abuse_budget.clone(),
         limits: ClientLimits { frame_max, ..ClientLimits::default() },
     };
-    // An owner may be asking already, and takes a plain refusal for a replica that cannot tell.
+    // An owner may already be asking for this replica's keys, and would take a plain refusal to mean that it cannot name them.
     let words = introduction(&node.home, &ingress.shared);
     // The sink replies through the handle that the start returns. Frames come later, since a
     // client's handshake comes first.

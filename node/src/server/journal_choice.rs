@@ -1,6 +1,6 @@
 //! Decides with which journal a run votes: the one that it finds, or a new one that asks to rejoin.
 //!
-//! A journal that is missing may only lie on a disk that is not mounted yet. So the ledger accepts the old journal until the
+//! A missing journal may just be on a disk that is not mounted yet. So the ledger accepts the old journal until the
 //! replica votes with the new one. Each journal counts its writes within a *life*, a range of numbers of its own, and the ledger
 //! refuses a journal that ends below the number that it has recorded.
 //!
@@ -104,8 +104,8 @@ impl Node {
     }
 }
 
-/// Gives a journal that has these keys the ends of epochs that only the ledger has. The engine adds only the newest to a new
-/// journal, and with the others missing it would take the journal for damaged if the ledger were lost next.
+/// Copies the ends of epochs that only the ledger has into the journal, whose existing keys are given. The engine adds only the
+/// newest end to a new journal. Without the others, it would consider the journal damaged if the ledger were lost next.
 pub(super) fn add_epoch_ends<E: Engine>(
     ledger: &LedgerHandle<RocksStorage>,
     journal: &mut Journal,

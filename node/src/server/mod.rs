@@ -119,7 +119,7 @@ impl From<&str> for Unrecoverable {
 #[derive(Clone, Copy)]
 pub enum LostJournal {
     /// The replica goes on with a new journal, whose first record makes it ask the others to let it vote again. The
-    /// function makes this record from a nonce, which is drawn anew each time.
+    /// function makes this record from a nonce, which is drawn again each time.
     Rejoin(fn(Digest) -> Record),
     /// The protocol cannot let it vote again: the replica does not start, and its files stay as they are.
     Refuse,
@@ -310,7 +310,8 @@ impl Node {
                 .with_trie_cache(self.trie_cache_bytes);
         let instances: Vec<_> = journal.instance().into_iter().chain([ledger.clone()]).collect();
         self.store_consent(&mut executor, &instances)?;
-        // Without a consent the operator may go back to the first release, which reads no stamps. It has no Raft.
+        // Without a consent the operator may go back to the first release, which cannot read stamps. That release has no Raft, so
+        // a Raft journal is always stamped.
         if executor.consent().is_some() || !self.protocol.rejoins() {
             journal.use_stamps()?;
         }

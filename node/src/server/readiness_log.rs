@@ -1,13 +1,13 @@
-//! Writes to the log what `/readyz` says, for an operator who has only the log, or looks when it is over.
+//! Writes to the log what `/readyz` says, for an operator who has only the log, or investigates afterwards.
 
 use crate::runtime::{Ended, Shared};
 use std::time::Duration;
 
-/// The time between two looks.
+/// The time between two checks.
 const PAUSE: Duration = Duration::from_secs(1);
-/// The look at which a replica that is not ready is first logged. A start or a view change is over by then.
+/// A replica that is not ready is first logged after this many checks. A start or a view change is over by then.
 const FIRST: u64 = 5;
-/// The looks after which it is logged again.
+/// It is logged again after this many further checks.
 const REPEAT: u64 = 300;
 
 /// Waits for the end of the run.

@@ -1,4 +1,4 @@
-//! Tells from memory that the store has no such key.
+//! An in-memory Bloom filter that rules out keys which the store does not have.
 //!
 //! Every put first looks for its key. If keys are random, RocksDB asks the filters of a dozen files or more before it knows that
 //! one is new, which takes longer than the rest of the put's execution. One Bloom filter over all keys answers at once.
@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::thread::{self, JoinHandle};
 
-/// With 16 MiB and four hashes, the filter takes one new key in 200 for a known one at ten million keys, and one in four at forty million.
+/// With 16 MiB and four hashes, the false positive rate is one in 200 at ten million keys, and one in four at forty million.
 const BITS: usize = 128 << 20;
 const HASHES: u32 = 4;
 

@@ -41,7 +41,7 @@ pub(crate) fn is_vacant(path: &Path) -> io::Result<bool> {
     }
 }
 
-/// Whether an entry is no part of the instance, such as a directory of this module or one that a file system shows in its root.
+/// Whether an entry is not part of the instance, such as a directory of this module or one that a file system shows in its root.
 pub(super) fn is_foreign(entry: &fs::DirEntry) -> bool {
     const STARTS: [&str; 7] =
         [CURRENT, "IDENTITY", "LOCK", "LOG", "MANIFEST-", "OPTIONS-", LOG_FILE];

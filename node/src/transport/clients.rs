@@ -7,7 +7,7 @@
 //! A client that causes too much useless work is not read for a while ([`AbuseBudget`]).
 //!
 //! Replies go through a bounded lane of the connection: a client that does not read loses replies, which are counted,
-//! and asks again. An answer that need not exist yet can wait for room in the lane instead
+//! and asks again. An answer that need not exist yet can wait for capacity in the lane instead
 //! ([`ClientEndpointHandle::has_room`]). Requests are delivered on credit: of the key, so that one client cannot fill
 //! the node, and of all clients together.
 
@@ -120,7 +120,7 @@ struct Shared {
     /// As [`ClientLimits::frame_max`], which only gives the first value.
     frame_max: AtomicUsize,
     allowed: ClientRegistry,
-    /// The words for keys that are not allowed, if these are not refused in the handshake.
+    /// The message for unauthorized keys. Without one, they are refused in the handshake.
     introduction: Arc<RwLock<Option<String>>>,
     sink: ClientSink,
     thread: Arc<ThreadCore>,
@@ -130,7 +130,7 @@ struct Shared {
     per_key: Mutex<BTreeMap<PublicKey, Key>>,
     gate: Arc<Gate>,
     abuse_budget: Arc<AbuseBudget>,
-    /// Credit of all clients together: for long frames under way, and for what was delivered.
+    /// Credit of all clients together: for long frames in progress, and for what was delivered.
     partial: Pool,
     delivered: Pool,
     wide_places: Semaphore,
@@ -262,7 +262,7 @@ impl ClientEndpointHandle {
         queued
     }
 
-    /// Whether an answer to this connection will soon be on its way, because few others wait before it; `None` if the
+    /// Whether an answer to this connection will soon be in flight, because few others wait before it; `None` if the
     /// connection is gone. After a `false`, [`ClientEvent::Room`] or [`ClientEvent::Disconnected`] follows.
     pub fn has_room(&self, connection: ConnectionId) -> Option<bool> {
         let connections = self.0.connections.read();
@@ -302,7 +302,7 @@ impl ClientEndpointHandle {
         }
     }
 
-    /// With words, a key that is not allowed completes the handshake, and is then turned away with them.
+    /// While a message is set, an unauthorized key completes the handshake, and its connection is then closed with that message.
     pub(crate) fn set_introduction(&self, words: Option<String>) {
         *self.0.introduction.write() = words;
     }

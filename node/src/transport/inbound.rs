@@ -1,7 +1,7 @@
 //! Reads the frames of one stream, and delivers them on credit.
 //!
-//! A frame may take as long as its link needs. A slow one closes its connection only if it holds credit for which the frame of
-//! another client waits.
+//! A frame may take as long as its link needs. A slow frame causes its connection to be closed only if it holds credit that
+//! another client's frame is waiting for.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -140,7 +140,7 @@ pub struct ClientLimits {
     pub queue_frames_max: usize,
     /// Bytes of replies waiting to be sent on one connection.
     pub queue_bytes_max: usize,
-    /// Bytes of one client key that were delivered and whose credit is still held, or that its long frames under way
+    /// Bytes of one client key that were delivered and whose credit is still held, or that its long frames in progress
     /// announce.
     pub inbound_bytes_max: usize,
     /// The same for all keys together, for delivered and for announced bytes each.

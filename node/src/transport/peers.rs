@@ -67,7 +67,7 @@ mod transfers;
 pub struct Peer {
     /// The key that it proves in TLS.
     pub key: PublicKey,
-    /// `host:port` or `address:port`; names are looked up anew for each dial, and all their addresses tried.
+    /// `host:port` or `address:port`; names are looked up again for each dial, and all their addresses tried.
     pub address: String,
 }
 

@@ -1,6 +1,6 @@
 //! `ledger audit`: checks the output of `ledger export` from the genesis on, without a ledger.
 //!
-//! Each block is made from the signed and hashed bytes of its line alone. Then the line is written anew from the block,
+//! Each block is made from the signed and hashed bytes of its line alone. Then the line is written again from the block,
 //! and has to be the same: so its readable fields say what the bytes say. Finally the block is executed.
 //!
 //! The export of a pruned ledger is audited from a snapshot ([`Start`]). Its blocks up to that snapshot are checked in

@@ -100,7 +100,7 @@ fn compare(
 }
 
 /// The first block up to `last` whose rows in this table differ. After a state transfer or pruning a ledger lacks blocks, and
-/// what only one side has is no difference.
+/// a block that only one side has does not count as a difference.
 fn first_block(
     ours: &Ledger,
     theirs: &Ledger,

@@ -1,6 +1,6 @@
 //! Reads a log back at a start, and tells a write that a power failure tore from one that was damaged later.
 //!
-//! Records are taken from the one after the last flushed, number by number, until one is not there. Only one write is in
+//! Records are read in order, starting after the last flushed one, until one is missing. Only one write is in
 //! flight at a time, so only the very last can be torn, and a torn write was never reported. A missing write counts as
 //! damaged in these cases:
 //!

@@ -93,7 +93,8 @@ struct Seen {
     files_checked: Option<Instant>,
 }
 
-/// The words with which this replica turns clients away while it waits to be admitted. The thread reports a file that cannot be read.
+/// The message with which this replica closes clients' connections while it waits to be admitted. Unreadable files are ignored
+/// here, because the home thread reports them.
 pub(crate) fn introduction(home: &Path, shared: &Shared) -> Option<String> {
     shared.members.is_outsider().then(|| {
         let owner = OwnerFile::of_home(home).ok().flatten().map(|file| file.owner.value.key);

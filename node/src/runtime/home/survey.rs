@@ -1,4 +1,4 @@
-//! Finds in the ledger what an operator has to act on although the cluster runs, for `conclave doctor`.
+//! Scans the ledger for problems that do not stop the cluster but need an operator's attention. `conclave doctor` reports them.
 
 use crate::runtime::home_report::Findings;
 use crate::storage::RocksStorage;
@@ -62,7 +62,8 @@ impl Survey {
         }
     }
 
-    /// The search stays at such a key until that is deleted. No new one can be written behind it.
+    /// Searches for a key above the size limit, and stays at that key until it is deleted. One pass is enough, because no new key
+    /// can exceed the limit.
     fn search_long_key(&mut self, ledger: &dyn TableReader) -> Result<Option<u64>, StorageError> {
         let Some(from) = self.search.take() else { return Ok(None) };
         let (mut rows, mut bytes, mut found) = (0, 0, None);

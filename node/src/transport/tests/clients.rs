@@ -410,7 +410,7 @@ fn a_client_that_does_not_read_loses_replies_and_the_node_keeps_no_more_than_its
         queued += usize::from(node.endpoint.reply(deaf_id, reply.clone()));
         std::thread::yield_now();
     }
-    // The queue, one write under way, and what the client's window lets through.
+    // The queue, one write in flight, and what the client's window lets through.
     let most = (1 << 20) + (256 << 10) + TransportLimits::peer().stream_window as usize * 2;
     assert!(queued * reply.len() <= most, "{queued} replies were taken");
     assert!(node.endpoint.reply(good_id, Bytes::from_static(b"yours")));
