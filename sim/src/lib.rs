@@ -1,11 +1,11 @@
 // This comes first, so that the documentation and its links are left out together with the modules.
 #![cfg(feature = "simulation")]
-//! A whole cluster from one number: real replicas, executors, state transfers and client sessions on simulated disks
-//! and wires, in virtual time.
+//! The deterministic simulator. It runs real replicas, executors, state transfers and client sessions on simulated disks and
+//! links, in virtual time.
 //!
-//! Everything that happens in a run is a function of its seed: the size of the cluster, who lies and how, what the
-//! network and the disks do, when the power fails. So whatever a seed finds, it finds again:
-//! `conclave-sim run --seed S` repeats it, and with `--trace FILE` writes down what happens.
+//! Everything that happens in a run is a function of its seed: the size of the cluster, who lies and how, what the network and
+//! the disks do, when the power fails. So every failure can be reproduced: `conclave-sim run --seed S` repeats a run, and
+//! `--trace FILE` records what happens in it.
 //!
 //! | module          | what                                                                                          |
 //! |-----------------|-----------------------------------------------------------------------------------------------|

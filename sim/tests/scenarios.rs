@@ -1,6 +1,6 @@
 //! Compares each scenario with its transcript, and asserts that the checkers find what is wrong in the controls.
 //!
-//! `CONCLAVE_REWRITE=1` writes the transcripts anew. Read the changes before you commit them.
+//! `CONCLAVE_REWRITE=1` writes the transcripts again. Read the changes before you commit them.
 #![allow(clippy::unwrap_used, reason = "a test stops at surprises")]
 
 use conclave_sim::plan::members::Changes;

@@ -2,7 +2,7 @@
 //!
 //! Tries: the dripper stays connected as a leader, and lets each proposal arrive so slowly that it never ends in time. If
 //! timers paused while bytes arrive, it would lead for ever; if each failure raised the timeout, every later crash would
-//! cost minutes. The withholder acknowledges nothing, so that others take all their frames to it for still in flight.
+//! cost minutes. The withholder acknowledges nothing, so that the others consider all their frames to it still in flight.
 //! The forwarder gives a large request to all replicas but the leader, so that they blame the leader for it.
 //! Stopped by: no timer looks at moving bytes, and the learned timeout doubles only after f+1 different leaders have failed.
 //! A frame in flight holds up only its copies to the same peer, and a leader waits for a quorum's acknowledgements at most.

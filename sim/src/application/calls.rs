@@ -11,7 +11,7 @@ use conclave_consensus::execution::kv::call::{
 const LEASE: LeaseId = LeaseId(1);
 const LEASE_TTL_S: u64 = 3_600;
 
-/// Calls of a thousand that have an idempotency key, and the number of these keys.
+/// How many calls in a thousand have an idempotency key, and the number of these keys.
 const KEYED_PERMILLE: u64 = 250;
 const IDEMPOTENCY_KEYS: u64 = 4;
 

@@ -1,4 +1,4 @@
-//! Acknowledged means attested: every answer that a client believes carries f+1 valid attestations of distinct members
+//! Acknowledged means attested: every answer that a client accepts carries f+1 valid attestations of distinct members
 //! over one header, and a Merkle path from the request and the result to it (OSDI'99 §4.1: f+1 replies with valid
 //! signatures from different replicas). Only after the members have changed may it have none, on the word of the present
 //! voters. The check of durability compares its block with the ledgers.

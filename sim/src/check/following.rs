@@ -1,4 +1,4 @@
-//! Clients follow true epochs: the voters, version and limits that a client believes in are those of an epoch that has begun.
+//! Clients follow true epochs: the voters, version and limits that a client accepts are those of an epoch that has begun.
 
 use super::{Check, Fact, Roles, certificates, subjects};
 use crate::structure::Structure;

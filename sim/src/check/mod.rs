@@ -225,7 +225,7 @@ pub enum Fact<'a> {
     LeaseTimer { replica: u16, lease: LeaseId, height: Sequence, remaining_ms: Option<u64> },
     /// A correct client sent a request.
     Asked { client: u16, request: &'a SignedRequest },
-    /// A correct client believes an answer; `links` are the changes of members before it. Unless it `is_signed`, the client has
+    /// A correct client accepts an answer; `links` are the changes of members before it. Unless it `is_signed`, the client has
     /// asked for no attestations.
     Answered {
         client: u16,
@@ -234,7 +234,7 @@ pub enum Fact<'a> {
         called: u64,
         is_signed: bool,
     },
-    /// A correct client believes in these epochs and settings.
+    /// A correct client has accepted these epochs and settings.
     Follows { client: u16, chain: &'a EpochChain, settings: &'a Settings },
     /// A correct client found a replica lying.
     Caught { client: u16, replica: u16, what: &'a Misbehaviour },

@@ -48,7 +48,7 @@ pub enum Wake {
     Step,
     /// A tick is due.
     Tick,
-    /// The journal's write under way is on the disk.
+    /// The journal's write in flight is on the disk.
     Synced,
     /// The executor has tasks.
     Execute,
@@ -187,7 +187,7 @@ pub struct Links {
     connected: Option<BTreeSet<(u16, u16)>>,
     /// Added to each frame's delay on this link, microseconds.
     slow: BTreeMap<(End, End), u64>,
-    /// Added to each frame's delay because the ends are far apart, microseconds. This is no fault and is never mended.
+    /// Added to each frame's delay because the ends are far apart, microseconds. This is no fault and is never repaired.
     far: BTreeMap<(End, End), u64>,
     /// Votes that reach this end only.
     pub votes_only_to: Option<(End, Votes)>,
@@ -214,7 +214,7 @@ impl Links {
         }
     }
 
-    /// Cuts or mends one direction.
+    /// Cuts or restores one direction.
     pub fn set_cut(&mut self, from: End, to: End, cut: bool) {
         self.cut[from * self.ends + to] = cut;
     }
@@ -438,7 +438,7 @@ impl Fabric {
         self.queue.peek().map(|next| next.at)
     }
 
-    /// When the last of the replicas' frames under way arrives; now, if there is none.
+    /// When the last of the replicas' frames in flight arrives; now, if there is none.
     #[must_use]
     pub fn last_arrival(&self) -> u64 {
         let frames = self.queue.iter().filter(|it| matches!(it.event, Event::Peer { .. }));

@@ -1,4 +1,4 @@
-//! The way of a frame: through its host's uplink, over a link that may lose, delay or repeat it, to its acknowledgement.
+//! The path of a frame: through its host's uplink, over a link that may lose, delay or repeat it, to its acknowledgement.
 
 use super::uplinks::{Parcel, Uplinks};
 use super::{Channel, Conditions, End, Event, Fabric, Frame, Passing};

@@ -520,7 +520,7 @@ const ALL: &[Mistake] = &[
     mistake(
         "stable-checkpoint-unchecked",
         "proofs of stable checkpoints are believed",
-        // A replica that believes a forged certificate finds a CHECKPOINT in its own name there that it never signed.
+        // A replica that accepts a forged certificate finds a CHECKPOINT in its own name there that it never signed.
         &["only proofs pass", "certificates are a quorum's", "liveness", "accountability"],
         &[with("checkpoint-liar"), with("view-change-liar"), with("attested-checkpoint")],
     ),

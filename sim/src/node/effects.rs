@@ -264,7 +264,7 @@ impl<E: Simulated> Node<E> {
         fabric.schedule(after, Event::Node { id, boot, wake: Wake::Synced });
     }
 
-    /// Ends the sync under way. The power may fail before, during and after it.
+    /// Ends the sync in progress. The power may fail before, during and after it.
     pub(crate) fn synced(&mut self, fabric: &mut Fabric) {
         if !self.powered(fabric) {
             return;

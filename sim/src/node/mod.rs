@@ -144,7 +144,7 @@ pub(super) struct Process<E: Simulated> {
     pub waiting: Vec<usize>,
     pub stepping: bool,
     pub tick_due: bool,
-    /// The writes of the sync under way. Those in `writes` wait for the next one.
+    /// The writes of the sync in progress. Those in `writes` wait for the next one.
     pub syncing: Vec<JournalWrite>,
     pub writes: VecDeque<JournalWrite>,
     pub ledger: LedgerHost<LedgerDisk, KeyValueStore, u16>,
@@ -660,7 +660,7 @@ impl<E: Simulated> Node<E> {
         self.power = None;
         self.tear = None;
         self.last_end = process.ended.clone();
-        // The writes under way are one sync: a prefix of their records may be on the disk, and the next is torn.
+        // The writes in flight are one sync: a prefix of their records may be on the disk, and the next is torn.
         let under_way = process.syncing.len();
         let kept = match self.fate {
             Some(fate) => fate.kept(under_way),

@@ -36,7 +36,7 @@ const PAUSE: (u64, u64) = (200_000, 2_000_000);
 /// The receipts that are kept as pins for later ones.
 const PINS_MAX: usize = 4;
 
-/// The blocks that one visit hangs on a checkpoint.
+/// The blocks that one visit proves by a checkpoint.
 const RECEIPTS_PER_VISIT: usize = 3;
 
 /// The visits of a run.
@@ -109,7 +109,7 @@ impl Visitor {
         self.prove(fabric.checks.roles(), node, tip)
     }
 
-    /// Asks one replica for proofs of values, and for receipts that hang on its checkpoint.
+    /// Asks one replica for proofs of values, and for receipts that its checkpoint proves.
     fn prove<E: Simulated>(
         &mut self,
         roles: &Roles,

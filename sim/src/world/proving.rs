@@ -1,4 +1,4 @@
-//! The part of a [visit](super::browsing) that asks for proofs of rows, and hangs old blocks on a checkpoint.
+//! The part of a [visit](super::browsing) that asks for proofs of rows, and proves old blocks by a checkpoint.
 //!
 //! One replica supplies a whole proof, so each true reply is tried beside those that a liar could send in its place:
 //! another row, an older state, another header.

@@ -16,7 +16,7 @@ const FIRST_TICK_MS: u64 = 500;
 /// All that is known of the timers of the running processes.
 #[derive(Default)]
 pub(super) struct Timers {
-    /// The time that each last gave each lease, with the lease's renewal then. Milliseconds.
+    /// The remaining milliseconds that each replica last reported for each lease, with the lease's last renewal at that time.
     told: BTreeMap<(u16, LeaseId), (RequestPosition, u64)>,
     heights: BTreeMap<u16, Sequence>,
     /// The height from which each has last installed a state, and when. Microseconds.

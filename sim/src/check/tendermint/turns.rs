@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The name of the property.
 pub(crate) const NAME: &str = "changes do not starve requests";
 
-/// The epochs that may end before a request is ordered: the one in which it is sent, and one while it is on its way.
+/// The epochs that may end before a request is ordered: the one in which it is sent, and one while it is in flight.
 const EPOCHS_MAX: u64 = 2;
 
 #[derive(Default)]

@@ -1,4 +1,5 @@
-//! Gives real keyrings the generations of a run, and then the lists and values that liars, a restore or a cheating writer would.
+//! Gives real keyrings the generations of a run, and then the lists and values that liars, a restore or a cheating writer would
+//! produce.
 
 use crate::fabric::Fabric;
 use crate::keys;
