@@ -1,7 +1,7 @@
 //! Tools for the end-to-end tests, which use real processes, real sockets and real disks.
 //!
 //! A [`Cluster`] is a testnet that the real `conclave-node testnet` wrote. Each has loopback addresses of its own, so
-//! that any number of test processes run beside each other with the ports that users see. Its nodes stop when their
+//! that any number of test processes can run at once on the default ports. Its nodes stop when their
 //! standard input closes (`--stop-on-eof`), so they end with the test process however it ends. A [`Workload`] writes
 //! from many tasks at once and remembers every write that was acknowledged, and [`audit`] then finds each of them in
 //! the ledger of every replica.

@@ -87,8 +87,8 @@ fn has_left_without_proof(node: &Node) -> bool {
     })
 }
 
-/// Checks what [`survives`] checks, and that every correct replica that saw the lie holds evidence that proves to anybody who
-/// lied.
+/// Checks what [`survives`] checks, and that every correct replica that saw the lie holds evidence that shows any third party
+/// which replica lied.
 fn is_proven(attack: Attack, lie: Lie, words: &str) {
     let mut cluster = with_traitor(attack, &Setup::default());
     let load = Workload::start(cluster.client_home(0), attack.name(), 16);

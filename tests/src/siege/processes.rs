@@ -1,4 +1,4 @@
-//! Processes that are killed, one at a time or all at once, and processes that stand still.
+//! Processes that are killed, one at a time or all at once, and processes that are paused.
 
 use super::{Order, Report, Siege};
 use crate::cluster::Cluster;
