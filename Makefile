@@ -49,7 +49,7 @@ PROGRAMS ?=
 IMAGE ?= localhost/conclave
 ENGINE ?=
 
-.PHONY: help build production test test-long advisories test-containers conformance demo screenshots bench compare protocols slow-links fuzz sim models siege dist image tools
+.PHONY: help build production test test-long advisories test-containers conformance demo screenshots docs bench compare protocols slow-links fuzz sim models siege dist image tools
 
 ## help: this list
 help:
@@ -105,6 +105,11 @@ screenshots: build
 	mkdir -p "$(TARGET)/screenshots"
 	CONCLAVE_SCREENSHOTS="$(TARGET)/screenshots" $(CARGO) test --release --locked --workspace --test all -- --test-threads 1 console::
 	echo "the pictures are in $(TARGET)/screenshots"
+
+## docs: the manual as a site with search, and the Rust libraries' reference, in target/site
+docs:
+	.ci/tools docs
+	exec docs/site/build
 
 ## bench: micro-benchmarks (criterion); for a cluster's throughput see `conclave bench`
 bench:
