@@ -19,7 +19,7 @@ x-server: &server
     found: { condition: service_completed_successfully }
 
 x-replica: &replica
-  CONCLAVE_CLUSTER_VERSION: "4"
+  CONCLAVE_CLUSTER_VERSION: &version "4"
   CONCLAVE_NODE_LOG_FORMAT: text
   CONCLAVE_NODE_LOG_FILTER: ${CONCLAVE_NODE_LOG_FILTER:-warn}
 
@@ -33,7 +33,8 @@ services:
       - testnet
       - --volumes
       - --out=/var/lib/testnet
-      - --cluster-version=3
+      - --cluster-version
+      - *version
       - --hosts=${CONCLAVE_HOST:-127.0.0.1}
       - --protocol=${CONCLAVE_PROTOCOL:-pbft}
     healthcheck: { disable: true }
