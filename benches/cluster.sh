@@ -1,0 +1,28 @@
+# shellcheck shell=bash
+# Runs four PBFT replicas in a scratch directory, for the scripts beside this file. Its argument is the directory of the programs.
+
+PATH=$(realpath "$1"):$PATH
+scratch=$(mktemp -d)
+trap 'stop; rm -rf "$scratch"' EXIT
+cd "$scratch" || exit
+export CONCLAVE_HOME=net/client0
+
+# Replaces the cluster with an empty one, on a loopback address that nothing else uses.
+found() {
+    stop
+    rm -rf net
+    conclave-node testnet --out net --hosts "127.251.$(($$ / 250 % 256)).$(($$ % 250 + 1))" >/dev/null 2>&1
+}
+
+start() {
+    local id
+    for id in 0 1 2 3; do conclave-node start --home "net/node$id" >"net/node$id.log" 2>&1 & done
+    for id in 0 1 2 3; do
+        until conclave --home "net/node$id/owner" applications >/dev/null 2>&1; do sleep 0.2; done
+    done
+}
+
+stop() {
+    jobs -p | xargs -r kill 2>/dev/null || true
+    wait
+}
