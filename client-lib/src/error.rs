@@ -14,8 +14,8 @@ mod words {
     /// The end of the text for a write that had been sent.
     pub(super) const IN_FLIGHT: &str = "; the request was in flight, and may have taken effect";
     /// The further line of the text for a call that waited behind others.
-    pub(super) const NOT_SENT: &str = "\n  the cluster or the link to it is overloaded: send less, or wait longer with \
-        --timeout; if it stays so, run `conclave doctor`";
+    pub(super) const NOT_SENT: &str = "\n  wait longer with --timeout, or send less if the cluster or the link to it is \
+        overloaded; if it stays so, run `conclave doctor`";
     /// The beginning of the text for a ledger that went back.
     pub(super) const WENT_BACK: &str = "the ledger went back while this client ran";
     /// The beginning of the text for a failure under a sealed prefix.
@@ -66,7 +66,7 @@ pub enum ClientError {
     /// Too few replicas gave the same reply in time.
     #[error(
         "{}{}{why}",
-        if why == words::NOT_SENT { "not sent, because earlier requests still wait".to_owned() } else { no_answer(*answered, *of, *needed) },
+        if why == words::NOT_SENT { "not sent, because its turn did not come in time".to_owned() } else { no_answer(*answered, *of, *needed) },
         if *unknown { "; the outcome is unknown: the request may have taken effect or may still" } else { "" }
     )]
     Unreachable {

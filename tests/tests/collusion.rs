@@ -237,8 +237,14 @@ fn a_protected_home_meets_demands_and_follows_a_rotation() {
     assert_eq!(statuses, [422, 200, 400], "{endorsed}");
 
     // To everybody else, a rotation looks like a key that three owners have invented.
+    let [owner, next_key] = ["owner", "next-key.join"]
+        .map(|name| cluster.nodes[2].home.join(name).to_string_lossy().into_owned());
+    cluster.operator(2, &["independent", &owner]).succeeds();
     cluster.operator(2, &["next-key"]).succeeds();
+    let announced = cluster.owner(2, &["replica", "2", "--key", &next_key]);
+    announced.exits(3).says(&["own-replicas lacks the next key"]);
     let prepared = cluster.client_home(THEIRS);
+    cluster.operator(2, &["independent", &owner]).succeeds();
     cluster.operator(2, &["independent", &prepared.to_string_lossy()]).succeeds();
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let (client, browser) = runtime.block_on(async {

@@ -136,7 +136,8 @@ impl EncryptionKeys {
         };
         format!(
             "it is sealed for {recipients}, and this home {has}; if your organization is among them, its owner has to run \
-             `conclave sealed key --out HOME`, and otherwise {:?} has to add it",
+             `conclave sealed key --out HOME`, and otherwise {:?} has to add it; keys that an earlier owner made are in the \
+             files encryption-key.N of your other clients",
             generation.organization
         )
     }

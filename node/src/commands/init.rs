@@ -144,7 +144,8 @@ pub fn run(args: InitArgs) -> Result<(), CommandError> {
         }
         return Ok(writeln!(
             out,
-            "it keeps its owner; repeat any changes that you had made in node.toml"
+            "it keeps its owner; repeat any changes that you had made in node.toml\n\
+             if it was independent, run `conclave-node independent` before you start it, or it trusts the others"
         )?);
     }
     let founding = args.founding.assemble()?;

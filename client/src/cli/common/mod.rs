@@ -123,7 +123,7 @@ impl Common {
         self.given_home().or_else(|| is_here().then(|| Path::new("."))).ok_or_else(|| {
             Failure::invalid(
                 "no client home found; give --home DIR or set CONCLAVE_HOME to a directory with client.toml, such \
-                 as one that `conclave-node testnet` writes",
+                 as one that `conclave init`, `conclave genesis assemble` or `conclave-node testnet` writes",
             )
         })
     }

@@ -109,6 +109,13 @@ impl Replica {
         if self.force {
             return Ok(warnings);
         }
+        let epochs = client.epochs();
+        if epochs.own_replicas().contains(&present.key) && !epochs.own_replicas().contains(&key) {
+            return Err(Failure::invalid(
+                "this home's own-replicas lacks the next key, so the owner would be locked out; run `conclave-node \
+                 independent` on the server, and copy its own-replicas to the owner and all clients, or add --force",
+            ));
+        }
         warnings.extend(addresses::check(overview, next, None).await?);
         if voters.contains(present) {
             let obstacle = |rows: &[DetailedStatus], sizes| {

@@ -226,7 +226,7 @@ impl Survey {
                 "A replica announces its consent only while it runs, so start those.".to_owned()
             } else {
                 format!(
-                    "Their operators install this release and run `conclave-node consent {next}`."
+                    "Their operators restart them with this release, and run `conclave-node consent {next}`."
                 )
             };
             notice(

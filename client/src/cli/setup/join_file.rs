@@ -81,6 +81,7 @@ impl JoinFile {
         }
         let whom =
             if fingerprint.is_some() { "an owner who proposes it" } else { "the other founders" };
+        note(&format!("the client will write under the prefix {:?}", self.prefix));
         note(&format!("send {} to {whom}; it holds no secret", shell_word(&self.file)));
         let (replica, owner, client) = (replica.key, keys.owner.value.key, keys.client.value.key);
         let cluster = fingerprint.map_or_else(String::new, |it| format!("fingerprint {it}\n"));
