@@ -104,9 +104,13 @@ impl Tamperer {
         })?;
         let Parts { entry, header, .. } = Parts::of(truth);
         self.attack(roles, &entry, |entry| {
-            // A block does not cover the signatures of its requests.
-            let content = (entry.height, entry.request.digest(), &entry.result, &entry.path);
-            entry.is_in(&header).then(|| vec![claim("an entry", &header, &content)])
+            // A block does not cover the signatures of its requests, and shares its entries with any block of the same root.
+            let content = (entry.request.digest(), &entry.result, &entry.path);
+            let claims = [
+                claim("an entry", &header.results_root, &content),
+                claim("the height of an entry", &header, &entry.height),
+            ];
+            entry.is_in(&header).then(|| claims.into())
         })
     }
 
