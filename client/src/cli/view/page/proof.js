@@ -57,7 +57,7 @@ export function proof() {
     const matches = isPair ? "Both signatures match" : "The signature matches";
     const whose = found.in_genesis ? "the replica’s key" : ["a key that the voters listed under the name ", foreign(found.organization)];
     fill(foot,
-      h("div", h("b", `${matches} `, whose, "."), ` Verdict: ${found.verdict}.`, h("br"), result),
+      h("div", h("b", `${matches} `, whose, "."), ` Verdict: ${found.verdict}. `, result),
       h("button.end.verify", { onclick: verify }, icon("check"), "Verify"),
       h("button", { onclick: save }, icon("down"), "Download"));
   }
