@@ -22,6 +22,12 @@ fn the_checks_see_a_block_whose_process_died_before_it_could_report_it() {
 }
 
 #[test]
+fn an_entry_is_in_every_block_that_has_its_root() {
+    // Blocks 1 and 2 hold the same two requests, and the splicer moves an entry from one to the other.
+    assert_eq!(run::seed(4424, &as_in_a_hunt()).violation, None);
+}
+
+#[test]
 fn a_stale_read_may_come_from_replicas_whose_state_roots_alone_are_wrong() {
     // In the story of split ledgers, the two wrong replicas execute a block and serve it before the others have it.
     let options = Options { story: StoryChoice::Story("split-ledgers"), ..as_in_a_hunt() };
