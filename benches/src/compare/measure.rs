@@ -35,7 +35,7 @@ impl Bench<'_> {
         cluster.load(case.load, &loops, self.plan).await
     }
 
-    /// Measures a new cluster again and again, until it holds this many keys. What was measured before a failure stays.
+    /// Measures a new cluster until it holds this many keys. After a failure, `growth` keeps the samples so far.
     pub(super) async fn grow(&self, growth: &mut Growth, keys: u64) -> Result<(), Failure> {
         let case = growth.case;
         let mut cluster = self.start(&case).await?;

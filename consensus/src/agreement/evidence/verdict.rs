@@ -5,7 +5,7 @@ use crate::common::message::kind;
 use conclave_crypto::mistake;
 use std::fmt;
 
-/// What a proof shows about its signer.
+/// The conclusion that a proof allows about its signer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Verdict {
