@@ -20,6 +20,7 @@ use conclave_consensus::execution::kv::{
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
 use std::borrow::Cow;
+use std::panic::{AssertUnwindSafe, RefUnwindSafe, UnwindSafe};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
@@ -75,8 +76,15 @@ struct ClientInfo {
     page_permits: Arc<Semaphore>,
     watch_commands: mpsc::UnboundedSender<WatchCommand>,
     renewals: Gathering<WaitingRenewal>,
-    seals: Arc<SealState>,
+    /// Its locks do not poison, which would otherwise cost [`Client`] its unwind safety.
+    seals: AssertUnwindSafe<Arc<SealState>>,
 }
+
+// A private field can silently take these traits away from the programs that rely on them.
+const _: fn() = || {
+    fn has_auto_traits<T: Send + Sync + Unpin + UnwindSafe + RefUnwindSafe>() {}
+    has_auto_traits::<Client>();
+};
 
 /// A final transaction, with its proof.
 #[derive(Debug)]
@@ -236,7 +244,7 @@ impl Client {
             watch_commands: driver.watch_commands(),
             observes,
             renewals: Gathering::new(),
-            seals,
+            seals: AssertUnwindSafe(seals),
             page_permits: Arc::new(Semaphore::new(COMMANDS_MAX)),
         };
         tokio::spawn(driver.run(receiver, urgent_receiver));
