@@ -29,9 +29,6 @@ pub enum ErrorKind {
     /// Too few replicas replied in time, and it is safe to try again. A write was not sent, and never will be. A read or the
     /// renewal of a lease may still be executed.
     Unreachable,
-    /// The call was not sent, and never will be: the replicas are connected, but this client's earlier requests take so
-    /// long that it would have timed out. It may fail well before its timeout. Pause before you try again.
-    NotSent,
     /// The request may have taken effect, or may still. See [the guide](crate#handle-an-unknown-outcome) before you send
     /// it again.
     OutcomeUnknown,
@@ -46,9 +43,6 @@ pub enum ErrorKind {
     /// The ledger has lost blocks that this client has seen, as after a restore from backups. All further calls fail.
     /// Discard what was read, and connect again.
     LedgerWentBack,
-    /// The client cannot encrypt or decrypt a value under a [sealed prefix](crate::sealing), or the request would publish one.
-    /// Nothing was sent.
-    Sealed,
     /// A file of the client's home cannot be used, or its key did not sign.
     Home,
     /// Too many processes use the client's home at once. Nothing was sent, so it is safe to try again.
@@ -58,6 +52,12 @@ pub enum ErrorKind {
     /// The client was closed, and the request has changed nothing. If instead the client's runtime has ended, a write
     /// that was in flight may still take effect.
     Stopped,
+    /// The call was not sent, and never will be: the replicas are connected, but this client's earlier requests take so
+    /// long that it would have timed out. It may fail well before its timeout. Pause before you try again.
+    NotSent,
+    /// The client cannot encrypt or decrypt a value under a [sealed prefix](crate::sealing), or the request would publish one.
+    /// Nothing was sent.
+    Sealed,
 }
 
 /// The reason why a call has no result. Programs decide by its [kind](Self::kind); its text is for people, and may change.
