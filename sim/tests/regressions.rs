@@ -73,3 +73,10 @@ fn a_proposer_that_a_liar_keeps_a_height_behind_gets_help_within_a_short_timeout
     let options = Options { protocol: Protocol::Tendermint, ..as_in_a_hunt() };
     assert_eq!(run::seed(9_300_696, &options).violation, None);
 }
+
+#[test]
+fn a_proposer_that_lacks_batches_below_a_checkpoint_learns_in_time_who_has_them() {
+    // The others waited for its proposal, and sent no STATUS until their timers expired.
+    let options = Options { protocol: Protocol::Tendermint, ..as_in_a_hunt() };
+    assert_eq!(run::seed(71_006_769, &options).violation, None);
+}

@@ -52,6 +52,7 @@ scripts! {
     nil_precommits_of_f_plus_one_are_joined_and_the_timeout_still_runs,
     a_proposal_brings_the_certificate_of_the_height_before,
     a_stalled_peer_is_sent_the_newest_votes_or_the_certificate,
+    a_replica_that_waits_for_a_proposal_says_how_far_it_has_come,
     a_batch_with_a_polka_is_valid_however_old_it_is,
     an_idle_cluster_adds_one_marked_block_and_then_none,
     timers_run_only_if_something_waits,

@@ -141,7 +141,9 @@ impl Tendermint {
             self.height.round.propose_ms = None;
         }
         self.forward_overdue();
+        // A late proposer may lack the last batch, and fetches it only from peers whose STATUS shows that they have it.
         let waits = self.core.probing()
+            || self.height.round.propose_ms.is_some()
             || self.core.delivered != self.decided_through()
             || self.height.tally.senders() > 0;
         Core::tick_catch_up(self, waits);
