@@ -14,6 +14,20 @@ use crate::error::ClientError;
 /// The most characters of an idempotency key.
 const KEY_CHARACTERS_MAX: usize = 255;
 
+/// Refuses a text that cannot be an idempotency key.
+///
+/// # Errors
+/// When it is empty, too long, or not printable ASCII.
+pub fn check_idempotency_key(key: &str) -> Result<(), ClientError> {
+    let is_printable = key.bytes().all(|it| matches!(it, b' '..=b'~'));
+    if is_printable && (1..=KEY_CHARACTERS_MAX).contains(&key.len()) {
+        return Ok(());
+    }
+    Err(ClientError::Invalid(format!(
+        "an idempotency key has 1 to {KEY_CHARACTERS_MAX} printable ASCII characters"
+    )))
+}
+
 impl Client {
     /// As [`Self::call_json`], with an idempotency key. If a client of this organization has made the same call with this
     /// key in the last 24 hours, nothing runs, and the result is [that call's](Replied::is_repeated). So after an
@@ -28,14 +42,7 @@ impl Client {
         key: &str,
         json: &str,
     ) -> Result<Replied<String>, ApplicationError> {
-        if !(1..=KEY_CHARACTERS_MAX).contains(&key.len())
-            || !key.bytes().all(|it| matches!(it, b' '..=b'~'))
-        {
-            let why = format!(
-                "an idempotency key has 1 to {KEY_CHARACTERS_MAX} printable ASCII characters"
-            );
-            return Err(ClientError::Invalid(why).into());
-        }
+        check_idempotency_key(key)?;
         let result = self.call_json(&format!("{application}#{key}"), json).await;
         let Err(ApplicationError::Refused(refused)) = &result else { return result };
         if let Failure::Repeated(first) = refused.reply

@@ -49,6 +49,10 @@ fn a_repeated_call_pays_once_and_writes_have_receipts() {
     let facts = one.post("/conclave/v1/verify", &refused["receipt"].to_string(), 200);
     assert_eq!([&refused["error"], &facts["account"]["outcome"]], ["refused"; 2]);
     assert_eq!((&facts["organization"], &facts["application"]), (&json!("acme"), &Value::Null));
+    for route in [CALL, &format!("{CALL}?dry_run=true")] {
+        let refused = one.ask(route, &["-H", "Idempotency-Key: café", "-d", PAY], 400);
+        assert!(refused["message"].to_string().contains("printable ASCII"), "{refused}");
+    }
     let keyed = ["-H", "Idempotency-Key: order 8", "-d", r#"{"key":"YSBi"}"#];
     assert!(one.ask("/v3/kv/put", &keyed, 400)["message"].to_string().contains("Idempotency-Key"));
     assert!(one.ask("/v3/lock/unlock", &keyed, 400).to_string().contains("Idempotency-Key"));

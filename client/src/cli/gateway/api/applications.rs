@@ -7,7 +7,7 @@ use conclave_application::host::is_valid_name;
 use conclave_client_lib::GovernError;
 use conclave_client_lib::applications::{ApplicationError, Replied, reason};
 use conclave_client_lib::browse::ReceiptVersion;
-use conclave_client_lib::for_cli::input_of;
+use conclave_client_lib::for_cli::{check_idempotency_key, input_of};
 use conclave_client_lib::text::shown;
 use conclave_consensus::execution::applications::{Failure, Kind};
 use conclave_etcd::{OwnResponse, Route, WriteOutcome, position_text};
@@ -125,6 +125,9 @@ impl Api {
         let (client, json, wants_receipt) =
             (&self.client, json_in(&body)?, *receipt != Wanted::None);
         if *is_dry_run {
+            if let (Kind::Call, Some(key)) = (kind, key) {
+                check_idempotency_key(key)?;
+            }
             return self.dry_run(*kind, application, json).await;
         }
         let result = match (kind, key) {
