@@ -30,6 +30,7 @@ type document struct {
 type documentedResponse struct {
 	Ref         string `json:"$ref"`
 	Description string
+	Content     map[string]any
 }
 
 func parseDocument(t *testing.T, text string) *document {
@@ -67,9 +68,13 @@ func (d *document) check(t *testing.T, response *http.Response) (body, cause str
 	if documented.Ref != "" {
 		pointer, documented = documented.Ref, d.Components.Responses[path.Base(documented.Ref)]
 	}
-	schema, err := d.schemas.Compile("urn:openapi" + pointer + "/content/" + escape(response.Header.Get("Content-Type")) + "/schema")
-	require.NoError(t, err)
-	require.NoError(t, schema.Validate(parseJSON(t, body)), body)
+	contentType := response.Header.Get("Content-Type")
+	require.Contains(t, documented.Content, contentType)
+	if contentType != "text/event-stream" {
+		schema, err := d.schemas.Compile("urn:openapi" + pointer + "/content/" + escape(contentType) + "/schema")
+		require.NoError(t, err)
+		require.NoError(t, schema.Validate(parseJSON(t, body)), body)
+	}
 
 	if response.StatusCode == http.StatusOK {
 		delete(d.unseen, operation.OperationID)

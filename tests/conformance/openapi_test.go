@@ -34,12 +34,13 @@ func TestOpenapi(t *testing.T) {
 	cases := map[string]func(api){
 		"Schemathesis": api.schemathesis, "Calls": api.calls, "HistoryAndBlocks": api.historyAndBlocks, "BadInput": api.badInput,
 		"Suspended": api.suspended, "Busy": api.busy, "Pruned": api.pruned, "NoQuorum": api.noQuorum,
+		"Events": api.events, "SealedInputs": api.sealedInputs,
 	}
 	var impossible []string
 	if cluster.ToleratesLies() {
 		cases["ReceiptsAndProofs"], impossible = api.receiptsAndProofs, []string{"unsupported"}
 	} else {
-		cases["NoReceipts"], impossible = api.noReceipts, []string{"receipt", "proof", "verify", "not_proven"}
+		cases["NoReceipts"], impossible = api.noReceipts, []string{"receipt", "proof", "verify", "endorse", "not_proven"}
 	}
 	var served *document
 	for _, name := range slices.Sorted(maps.Keys(cases)) {
@@ -93,7 +94,34 @@ func (a api) calls() {
 		require.Equal(a, repeated, field(a.T, a.post(bankCall, overdraft, "refused", "Idempotency-Key", "unpaid"), "repeated"))
 	}
 	a.post(bankCall, overdraft, "key_reused", "Idempotency-Key", "paid")
+	require.Equal(a, "40", field(a.T, a.post(bankCall+"?dry_run=true", transfer, ""), "reply"))
+	a.post(bankCall+"?dry_run=true", overdraft, "refused")
 	require.Equal(a, "70", field(a.T, a.post(bankQuery, balance, ""), "reply"))
+}
+
+func (a api) events() {
+	const assemble = "import sys, wasmtime; sys.stdout.buffer.write(wasmtime.wat2wasm(open('openapi/diary.wat').read()))"
+	module := filepath.Join(a.TempDir(), "diary.wasm")
+	write(a.T, module, succeeds(a.T, command(a.T, cluster.Installed("openapi/bin/python"), "-c", assemble)))
+	a.bank.Deploy("diary", module)
+	const stored = "/applications/diary/events?follow=false"
+	a.post("/applications/diary/call", "null", "")
+	require.Regexp(a, `^id: 1-\w+\ndata: .*"kind":"called"`, a.get(stored+"&after=0", ""))
+	a.post("/applications/diary/call", "null", "")
+	require.Regexp(a, `^id: 2-`, a.get(stored+"&last=5", ""))
+	a.get(stored+"&after=0", "event_forgotten")
+	a.get(stored+"&after=2-0000000000000000", "unknown_event")
+	a.get("/applications/bank/events", "not_found")
+}
+
+func (a api) sealedInputs() {
+	a.bank.Seal("bids/")
+	a.url = a.bank.URL()
+	envelope := a.post("/wrap?prefix=bids/&about=7", "150", "")
+	require.Equal(a, "150", field(a.T, a.post("/open", envelope, ""), "$opened"))
+	a.post("/wrap?prefix=public/&about=7", "150", "malformed")
+	a.bank.Conclave("put", "bids/7", "150")
+	require.Contains(a, a.get("/history?key=bids/7", ""), `"readable":true`)
 }
 
 func (a api) historyAndBlocks() {
@@ -126,6 +154,7 @@ func (a api) receiptsAndProofs() {
 	}
 	position := a.putBinary()
 	require.Equal(a, path.Dir(position), field(a.T, a.post("/verify", a.get("/receipts/"+position, ""), ""), "height"))
+	a.post("/verify?signers=quorum", a.post("/endorse", a.get("/receipts/"+position, ""), ""), "")
 	for key, found := range map[string]string{"bank/supply": "true", "%FF": "true", "absent": "false"} {
 		require.Equal(a, found, field(a.T, a.post("/verify", a.get("/proof?key="+key, ""), ""), "found"))
 	}
@@ -140,6 +169,7 @@ func (a api) noReceipts() {
 	a.get("/receipts/"+a.putBinary(), "unsupported")
 	a.get("/proof?key=k", "unsupported")
 	a.post("/verify", "{}", "unsupported")
+	a.post("/endorse", "{}", "unsupported")
 	require.Equal(a, "100", field(a.T, a.post(bankQuery, balance, ""), "reply"))
 }
 

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"path/filepath"
+	"slices"
 	"strings"
 )
 
@@ -16,9 +17,18 @@ func StartBank(t T) *Cluster {
 func (c *Cluster) Quorum() int { return len(c.Replicas) - 1 }
 
 // Pass makes a proposal, and gives it this many votes.
-func (c *Cluster) Pass(votes int, proposal ...string) {
+func (c *Cluster) Pass(votes int, proposal ...string) { c.pass(votes, proposal) }
+
+// Deploy deploys the module in this file under a name.
+func (c *Cluster) Deploy(name, module string) {
+	c.pass(len(c.Replicas), []string{"deploy", name, "1"}, "--module", module)
+}
+
+// pass is Pass with options that each voter gives.
+func (c *Cluster) pass(votes int, proposal []string, options ...string) {
 	asOwner := func(id int, args ...string) string {
-		return strings.TrimSpace(string(c.run("conclave", append(args, "--home", filepath.Join(c.home(id), "owner"))...)))
+		home := []string{"--home", filepath.Join(c.home(id), "owner")}
+		return strings.TrimSpace(string(c.run("conclave", slices.Concat(args, options, home)...)))
 	}
 	proposed := asOwner(0, append([]string{"propose"}, proposal...)...)
 	for id := 1; id < votes; id++ {
