@@ -159,8 +159,6 @@ pub struct Metrics {
     pub(crate) timeout_factor: Gauge,
     /// Other voters with a live connection.
     pub peers_up: Gauge,
-    /// The voters of the cluster.
-    pub(crate) voters: Gauge,
     /// The voters that this replica reaches and that have their journals, itself included.
     pub(crate) voters_available: Gauge,
     /// Whether `/readyz` answers 200.
@@ -217,7 +215,6 @@ impl Default for Metrics {
             stalled: Gauge::default(),
             timeout_factor: Gauge::default(),
             peers_up: Gauge::default(),
-            voters: Gauge::default(),
             voters_available: Gauge::default(),
             ready: Gauge::default(),
             view_changes: Counter::default(),
@@ -302,7 +299,6 @@ impl Metrics {
             m.timeout_factor.clone(),
         );
         conclave.register("peers_up", "Other voters with a live connection", m.peers_up.clone());
-        conclave.register("voters", "Voters of the cluster", m.voters.clone());
         let help = "Voters that are connected and have their journals, this replica included";
         conclave.register("voters_available", help, m.voters_available.clone());
         conclave.register("quorum", "Replicas in a quorum", m.quorum.clone());

@@ -33,7 +33,12 @@ fn alerts_and_dashboard_use_only_metrics_that_replicas_export() {
     });
     cluster.wait_settled(1);
     let of = |name: &str| cluster.nodes[0].metric(name).expect("a number");
-    assert_eq!(of("conclave_quorum"), 3.0);
+    let (_, shown) = http::get(cluster.nodes[0].http, "/metrics").expect("the metrics");
+    let mut names = BTreeSet::new();
+    for line in shown.lines().filter(|it| it.starts_with("# TYPE ")) {
+        assert!(names.insert(line.split(' ').nth(2)), "declared twice: {line}");
+    }
+    assert_eq!([of("conclave_voters"), of("conclave_quorum")], [4.0, 3.0]);
     assert_eq!(of("conclave_peer_connected{peer=\"1\"}"), 1.0);
     assert!(of("conclave_peer_silent_seconds{peer=\"1\"}") < 60.0);
     assert!(of("conclave_request_outcomes_total{outcome=\"executed\"}") >= 1.0);

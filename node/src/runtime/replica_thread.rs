@@ -233,7 +233,6 @@ impl<E: Engine + 'static> ReplicaThread<E> {
         let others = voters.iter().filter(|id| !rejoining.contains(id)).count();
         let own = self.members.has_vote() && !status.is_rejoining();
         self.metrics.voters_available.set(gauge((others + usize::from(own)) as u64));
-        self.metrics.voters.set(gauge(self.members.voters() as u64));
         self.metrics.peers_up.set(gauge(voters.len() as u64));
         if status.has_role(ReplicaRole::Removed) {
             self.failure.end(Ended::Removed);
