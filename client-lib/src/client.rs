@@ -76,7 +76,7 @@ struct ClientInfo {
     page_permits: Arc<Semaphore>,
     watch_commands: mpsc::UnboundedSender<WatchCommand>,
     renewals: Gathering<WaitingRenewal>,
-    /// Its locks do not poison, which would otherwise cost [`Client`] its unwind safety.
+    /// The wrapper keeps [`Client`] unwind safe, which the locks inside are not.
     seals: AssertUnwindSafe<Arc<SealState>>,
 }
 
