@@ -19,10 +19,12 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [test-long, sim, advisories]
+        target: [sim]
+        protocol: [pbft, tendermint, raft, paxos, vsr, zab]
+        include: [{ target: test-long }, { target: advisories }]
     env:
       # Each night hunts through seeds of its own.
-      SIM: hunt --for 1h --from ${{ github.run_number }}000000
+      SIM: hunt --for 1h --protocol ${{ matrix.protocol }} --from ${{ github.run_number }}000000
     steps:
       - uses: actions/checkout@v4
         with:
