@@ -105,3 +105,22 @@ impl Capped {
         Arc::clone(&self.permits).try_acquire_owned().map_err(|_| TOO_MANY_REQUESTS.into())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn no_two_metrics_have_the_same_name() {
+        let metrics = Metrics::new();
+        // The text leaves out a family that has no series.
+        metrics.record("Put", Instant::now(), Some(Code::Unavailable));
+        let text = metrics.text(true, Some(UNIX_EPOCH));
+        let mut names = BTreeSet::new();
+        for name in text.lines().filter_map(|it| it.strip_prefix("# TYPE ")?.split(' ').next()) {
+            assert!(names.insert(name), "{name} is declared twice");
+        }
+        assert!(names.contains("conclave_gateway_failures"), "{text}");
+    }
+}
