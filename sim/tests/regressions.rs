@@ -1,6 +1,7 @@
 //! Seeds that once broke a property, each with its cause.
 
 use conclave_config::Protocol;
+use conclave_consensus::agreement::raft::family::Relative;
 use conclave_sim::plan::coordination::Coordination;
 use conclave_sim::plan::members::Changes;
 use conclave_sim::plan::short::Length;
@@ -79,4 +80,12 @@ fn a_proposer_that_lacks_batches_below_a_checkpoint_learns_in_time_who_has_them(
     // The others waited for its proposal, and sent no STATUS until their timers expired.
     let options = Options { protocol: Protocol::Tendermint, ..as_in_a_hunt() };
     assert_eq!(run::seed(71_006_769, &options).violation, None);
+}
+
+#[test]
+fn a_candidate_with_an_outdated_timeout_does_not_outbid_the_others_for_ever() {
+    // It sat out four of its own timeouts of 50 ms, and theirs was 400 ms.
+    let options =
+        Options { protocol: Protocol::Raft, relative: Some(Relative::Paxos), ..as_in_a_hunt() };
+    assert_eq!(run::seed(72_001_296, &options).violation, None);
 }

@@ -16,6 +16,7 @@ mod governed;
 mod installing;
 mod learners;
 mod lone;
+mod paxos;
 mod relative;
 mod replication;
 mod restored;

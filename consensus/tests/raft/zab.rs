@@ -25,10 +25,11 @@ fn each_round_of_a_term_is_longer_than_the_one_before_up_to_a_bound() {
 #[test]
 fn requests_wait_until_new_leader_is_decided() {
     let mut zab = Replica::of(Relative::Zab);
-    until_round(&mut zab, 1);
+    let timeout_ms = until_round(&mut zab, 1);
     let choice = Some((at(0, 0), ID));
     zab.hear(Message::Succession(Succession::Notification { term: Term(0), round: 1, choice }));
-    let promise = Succession::Promise { of: Relative::Zab, term: Term(1), last: at(0, 0) };
+    let promise =
+        Succession::Promise { of: Relative::Zab, term: Term(1), last: at(0, 0), timeout_ms };
     zab.hear(Message::Succession(promise));
     zab.input(Input::Requests(vec![request(&zab.genesis.cluster(), 0, 1)]));
     (0..5).for_each(|_| zab.tick());

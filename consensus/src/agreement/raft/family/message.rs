@@ -136,6 +136,8 @@ pub enum Succession {
         term: Term,
         /// Where the sender's log ends.
         last: Position,
+        /// The sender's backed-off election timeout. A candidate whose ledger is behind may know a much shorter one.
+        timeout_ms: u64,
     },
     /// A candidate asks for entries.
     Pull {

@@ -57,6 +57,8 @@ pub(super) struct Candidacy {
     named_in: Option<Term>,
     /// The other replicas that have promised, each with the end of its log.
     promises: BTreeMap<ReplicaId, Position>,
+    /// The longest election timeout among them.
+    longest_timeout_ms: u64,
     /// The pull that awaits its answer.
     pub(super) pull: Option<Pull>,
 }
@@ -174,7 +176,9 @@ impl<'a> Takeover<'a> {
         }
         match message {
             Succession::Claim { term, named_in, .. } => self.on_claim(from, term, named_in),
-            Succession::Promise { term, last, .. } => self.on_promise(from, term, last),
+            Succession::Promise { term, last, timeout_ms, .. } => {
+                self.on_promise(from, term, last, timeout_ms);
+            }
             Succession::Pull { term, after } => self.on_pull(from, term, after),
             Succession::Pulled { after, append } => self.on_pulled(from, after, append),
             Succession::Dropped { term, after } => self.on_dropped(from, term, after),
@@ -251,7 +255,8 @@ impl<'a> Takeover<'a> {
 
     pub(super) fn send_promise(&mut self, candidate: ReplicaId) {
         let (of, term, last) = (self.state.relative, self.raft.term, self.raft.log.last());
-        self.send(To::One(candidate), Succession::Promise { of, term, last });
+        let timeout_ms = self.raft.backed_off_timeout_ms();
+        self.send(To::One(candidate), Succession::Promise { of, term, last, timeout_ms });
     }
 
     fn vote_for(&mut self, candidate: ReplicaId, term: Term) {
@@ -263,9 +268,11 @@ impl<'a> Takeover<'a> {
         self.restart_timers();
     }
 
-    fn on_promise(&mut self, from: ReplicaId, term: Term, last: Position) {
+    fn on_promise(&mut self, from: ReplicaId, term: Term, last: Position, timeout_ms: u64) {
         if self.is_candidate() && term == self.raft.term {
-            self.state.candidacy.promises.insert(from, last);
+            let candidacy = &mut self.state.candidacy;
+            candidacy.promises.insert(from, last);
+            candidacy.longest_timeout_ms = candidacy.longest_timeout_ms.max(timeout_ms);
         }
     }
 
@@ -297,14 +304,16 @@ impl<'a> Takeover<'a> {
         }
     }
 
-    /// Ends a candidacy that cannot get the best log, or not in time. If the replica stood again at once, it might
-    /// outbid the only one that can lead.
+    /// Ends a candidacy that cannot get the best log, or not in time. Each promise restarts its sender's timer, so the
+    /// replica sits out until those timers have expired. Otherwise it might outbid the only one that can lead, for ever.
     pub(super) fn give_up(&mut self) {
         if mistake!("takeover-never-given-up") {
             return;
         }
         self.raft.become_follower();
-        let pause_ms = SITS_OUT_TIMEOUTS * self.raft.backed_off_timeout_ms();
-        self.state.sits_out_until_ms = self.raft.now_ms + pause_ms;
+        let timeout_ms =
+            self.raft.backed_off_timeout_ms().max(self.state.candidacy.longest_timeout_ms);
+        let pause_ms = timeout_ms.saturating_mul(SITS_OUT_TIMEOUTS);
+        self.state.sits_out_until_ms = self.raft.now_ms.saturating_add(pause_ms);
     }
 }
