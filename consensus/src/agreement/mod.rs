@@ -6,7 +6,7 @@
 //! [`links`]. `checkpoint_lag` slows them down when checkpoints fall behind, and `marks` decides when they ask for one.
 //! [`installation`] decides when an engine that is far behind asks for a state. [`statements`] are what replicas sign, and
 //! [`evidence`] proves that a replica signed one that no correct replica signs. [`journaled`] reads what the journals of stopped
-//! replicas hold beyond a ledger.
+//! replicas hold beyond a ledger. `verifier` checks the signatures of clients.
 
 pub mod byzantine;
 mod checked_bundles;
@@ -23,3 +23,4 @@ pub mod replica;
 pub mod requests;
 pub mod statements;
 pub mod tendermint;
+mod verifier;
