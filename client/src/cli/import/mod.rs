@@ -11,10 +11,13 @@ pub mod pipeline;
 mod quoting;
 mod record;
 pub mod records;
+mod resuming;
 mod rows;
 mod sample;
 mod sealing;
 mod syntax;
+#[cfg(test)]
+mod tests;
 
 pub(super) use decode::decode;
 
@@ -29,7 +32,6 @@ use conclave_consensus::common::membership::Limits;
 use conclave_consensus::execution::kv::Transaction;
 use encoding_rs::Encoding;
 use serde_json::{Value, json};
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -37,12 +39,13 @@ use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 
 use super::common::{Common, close, run_blocking};
-use super::output::{Failure, Format, print, print_json, printable};
-use input::{Input, PROGRESS, Reading};
+use super::output::{Failure, Format, print, print_json};
+use input::{Input, Reading};
 use meter::Meter;
-use pipeline::{Imported, Pipeline, Progress, Shape, Stopped, overhead_of_one};
+use pipeline::{Imported, Pipeline, Shape, Stopped, overhead_of_one};
 use record::{ParsedRecord, RecordError};
 use records::{KeySource, Layout, Repeats};
+use resuming::{Checkpoint, piped_name, skip};
 use sealing::Sender;
 use syntax::{Header, Quotes, Syntax};
 
@@ -55,17 +58,6 @@ const TRANSACTION_BYTES_MAX: usize = 256 << 10;
 
 /// If no record arrives for this long, those that came before are written.
 const PAUSE: Duration = Duration::from_millis(500);
-
-/// The name of the progress key that all imports from standard input shared in earlier releases. The names for pipes
-/// begin with it.
-const SHARED_NAME: &str = "stdin";
-
-/// The most unfinished imports from pipes that `--resume` without a name lists.
-const UNFINISHED_MAX: usize = 5;
-
-/// The most progress keys of pipes that are searched for unfinished imports. Each import from a pipe that was continued
-/// leaves one.
-const PIPES_MAX: u32 = 10_000;
 
 /// Arguments of `import`.
 #[derive(Debug, Args)]
@@ -130,15 +122,6 @@ pub(in crate::cli) struct Finished {
     skipped: u64,
     pub(in crate::cli) imported: Imported,
     key_source: Option<KeySource>,
-}
-
-/// The progress key of one import.
-#[derive(Debug, PartialEq, Eq)]
-struct Checkpoint {
-    name: String,
-    key: Vec<u8>,
-    /// Whether the name was made up for a pipe; the key is then deleted when the import is done.
-    temporary: bool,
 }
 
 impl Import {
@@ -339,110 +322,6 @@ impl Import {
             record_bytes_max: transaction_bytes_max.saturating_sub(overhead),
         })
     }
-
-    /// The name for the progress key: that of `--name`, or else the file's. A pipe has none, because the next pipe
-    /// would share it.
-    fn file_name(&self) -> Option<String> {
-        if let Some(name) = &self.name {
-            return Some(name.clone());
-        }
-        let piped = ["/dev", "/proc"].iter().any(|root| self.file.starts_with(root))
-            && !self.file.symlink_metadata().is_ok_and(|it| it.is_file());
-        let name = self.file.file_name().filter(|name| !piped && *name != "-")?;
-        Some(name.to_string_lossy().into_owned())
-    }
-
-    async fn checkpoint(&self, client: &Client) -> Result<Checkpoint, Failure> {
-        let prefix = client.prefix();
-        if let Some(name) = self.file_name() {
-            return Ok(Checkpoint::new(prefix, name, false));
-        }
-        if self.resume {
-            let shared = Checkpoint::new(prefix, SHARED_NAME.to_owned(), false);
-            let (held, _) = client.get(&shared.key).await?;
-            let progress =
-                held.and_then(|held| serde_json::from_slice::<Progress>(&held.value).ok());
-            if progress.is_some_and(|progress| !progress.finished) {
-                return Ok(shared);
-            }
-        }
-        Ok(Checkpoint::new(prefix, piped_name(), true))
-    }
-
-    /// Warns that there is nothing to resume. For a pipe it also lists unfinished imports that the user may mean,
-    /// because an import from a pipe is found only by its name.
-    async fn tell_nothing_found(
-        &self,
-        client: &Client,
-        checkpoint: &Checkpoint,
-    ) -> Result<(), Failure> {
-        let mut text = "no earlier import to resume; starting with the first record".to_owned();
-        if checkpoint.temporary {
-            let piped =
-                [client.prefix(), PROGRESS.as_bytes(), SHARED_NAME.as_bytes(), b"-"].concat();
-            let (entries, _, _) = client.prefixed(&piped, PIPES_MAX).await?;
-            let unfinished = entries.iter().filter_map(|entry| {
-                let name = &entry.key[client.prefix().len() + PROGRESS.len()..];
-                let progress = serde_json::from_slice::<Progress>(&entry.value).ok();
-                Some((name, progress.filter(|progress| !progress.finished)?))
-            });
-            for (name, progress) in unfinished.take(UNFINISHED_MAX) {
-                text.push_str(&format!(
-                    "\n  to resume a pipe that stopped after {} records, add --name {}",
-                    thousands(progress.records),
-                    printable(&String::from_utf8_lossy(name))
-                ));
-            }
-        }
-        // The import goes on even if the warning cannot be shown.
-        let _ = writeln!(std::io::stderr(), "warning: {text}");
-        Ok(())
-    }
-
-    /// The progress from which to start, according to the value of the progress key.
-    fn start(&self, held: Option<&[u8]>) -> Result<Progress, Failure> {
-        let Some(held) = held else { return Ok(Progress::start()) };
-        let progress: Progress = serde_json::from_slice(held).map_err(|error| {
-            Failure::invalid(format!(
-                "the progress key of this import holds no progress ({error}); choose another --name"
-            ))
-        })?;
-        if self.resume {
-            return Ok(progress);
-        }
-        if !progress.finished && progress.records > 0 {
-            // The import goes on even if the note cannot be shown.
-            let _ = writeln!(
-                std::io::stderr(),
-                "an import of this name stopped after {} records; starting over, --resume would continue",
-                thousands(progress.records)
-            );
-        }
-        Ok(Progress::start())
-    }
-}
-
-impl Checkpoint {
-    /// The key lies under the prefix that this client may write. Elsewhere the client could not write it.
-    fn new(prefix: &[u8], name: String, temporary: bool) -> Self {
-        let key = [prefix, PROGRESS.as_bytes(), name.as_bytes()].concat();
-        Self { name, key, temporary }
-    }
-
-    /// The options that continue an import that ended early.
-    fn resume(&self) -> String {
-        let name = if self.temporary { format!(" --name {}", self.name) } else { String::new() };
-        format!("--resume{name}")
-    }
-
-    fn how_to_go_on(&self) -> String {
-        format!("run again with {}; it skips what is already stored", self.resume())
-    }
-}
-
-/// A name for an import from a pipe, which no other import has.
-fn piped_name() -> String {
-    format!("{SHARED_NAME}-{:08x}", rand::random::<u32>())
 }
 
 /// Opens a file. A regular one is read to its end, so that a mistake in it is found before anything is written.
@@ -493,33 +372,6 @@ where
         };
     }
     pipeline.finish(true).await
-}
-
-/// Skips the records that are in the ledger already and checks that they are the same. Returns the progress after them.
-async fn skip(
-    records: &mut mpsc::Receiver<Result<ParsedRecord, RecordError>>,
-    start: &Progress,
-    file: &Path,
-) -> Result<Progress, Failure> {
-    let (mut reached, mut earlier) = (Progress::start(), Progress::start());
-    while reached.records < start.records {
-        let Some(found) = records.recv().await else { break };
-        let found =
-            found.map_err(|error| Failure::invalid(format!("{}: {error}", file.display())))?;
-        reached = reached.after_found(&found);
-        earlier = earlier.after(&found.as_read_earlier());
-    }
-    let same =
-        |progress: &Progress| (progress.records, progress.digest) == (start.records, start.digest);
-    if same(&reached) || same(&earlier) {
-        return Ok(reached);
-    }
-    Err(Failure::invalid(format!(
-        "the first {} records of {} are not those that were imported before; without --resume the import \
-         starts over, and --name gives this file a progress key of its own",
-        thousands(start.records),
-        file.display()
-    )))
 }
 
 fn failure(file: &Path, checkpoint: &Checkpoint, stopped: &Stopped, mixed: bool) -> Failure {
@@ -581,163 +433,4 @@ fn summary(skipped: u64, imported: Imported, elapsed: Duration) -> String {
     }
     text.push('\n');
     text
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn import(resume: bool) -> Import {
-        Import { resume, ..Import::of("dir/oui.csv".into(), "k") }
-    }
-
-    #[test]
-    fn a_checkpoint_has_the_files_name_and_lies_under_the_clients_prefix() {
-        assert_eq!(import(false).file_name().as_deref(), Some("oui.csv"));
-        let checkpoint = Checkpoint::new(b"acme/", "oui.csv".into(), false);
-        assert_eq!(checkpoint.key, b"acme/_import/oui.csv");
-        for file in ["-", "/dev/stdin", "/dev/fd/63", "/proc/self/fd/0"] {
-            let piped = Import { file: file.into(), ..import(false) };
-            assert_eq!(piped.file_name(), None, "{file}");
-            let named = Import { name: Some("x".into()), ..piped };
-            assert_eq!(named.file_name().as_deref(), Some("x"));
-        }
-    }
-
-    #[test]
-    fn an_import_is_continued_only_when_asked() {
-        for finished in [false, true] {
-            let held = Progress { records: 7, finished, ..Progress::start() };
-            assert_eq!(import(true).start(Some(&held.encode())).unwrap(), held);
-            assert_eq!(import(false).start(Some(&held.encode())).unwrap(), Progress::start());
-        }
-        assert_eq!(import(true).start(None).unwrap(), Progress::start());
-    }
-
-    #[test]
-    fn a_progress_key_that_holds_something_else_is_not_overwritten() {
-        for resume in [false, true] {
-            let refused = import(resume).start(Some(b"junk")).unwrap_err();
-            assert_eq!(refused.code, ExitCode::InvalidInput);
-        }
-    }
-
-    fn reading() -> Reading {
-        Import { key: None, ..import(false) }.reading(b"", Default::default(), 2 << 20).unwrap()
-    }
-
-    #[test]
-    fn the_largest_record_takes_all_room_that_a_transaction_has() {
-        let limits = Limits { value_bytes_max: 2 << 20, ..Limits::default() };
-        let import = Import { key: None, ..import(false) };
-        let room = 2 << 20;
-        let reading = import.reading(b"acme/", (limits, Arc::default()), room).unwrap();
-        let value = vec![7; reading.record_bytes_max - 1];
-        let sent = Arc::new(std::sync::Mutex::new(0));
-        let submit = |transaction: Transaction| {
-            *sent.lock().unwrap() = conclave_consensus::common::wire::encode(&transaction).len();
-            async { Err(ClientError::Stopped) }
-        };
-        let progress = Progress { records: u64::MAX - 1, ..Progress::start() };
-        let key = Checkpoint::new(b"acme/", import.file_name().unwrap(), false).key;
-        let shape = Shape { records_max: 200, bytes_max: TRANSACTION_BYTES_MAX, window: 1 };
-        let held = Some(progress.encode());
-        let mut pipeline = Pipeline::new(submit, key, shape, held, progress);
-        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-        let record = record::Record { line: 1, key: b"k".to_vec(), value };
-        runtime.block_on(async {
-            pipeline.push(record).await.unwrap();
-            pipeline.flush().await.unwrap_err();
-        });
-        assert_eq!(*sent.lock().unwrap(), room);
-    }
-
-    /// The keys of the records after `start`, and the progress at that point.
-    fn continued(text: &str, start: &Progress) -> Result<(Vec<Vec<u8>>, Progress), Failure> {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(file.path(), text).unwrap();
-        let reading = Reading { layout: None, ..reading() };
-        let mut records = Input::open(file.path()).unwrap().stream(reading, Arc::default());
-        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-        runtime.block_on(async {
-            let progress = skip(&mut records, start, Path::new("f")).await?;
-            let mut keys = Vec::new();
-            while let Some(found) = records.recv().await {
-                keys.push(found.unwrap().record.key);
-            }
-            Ok((keys, progress))
-        })
-    }
-
-    fn progress_of(records: &[(&str, &str)]) -> Progress {
-        records.iter().fold(Progress::start(), |progress, (key, value)| {
-            progress.after(&record::Record { line: 0, key: (*key).into(), value: (*value).into() })
-        })
-    }
-
-    #[test]
-    fn an_import_continues_after_the_imported_records_only_if_they_are_unchanged() {
-        let two = progress_of(&[("a", r#"{"k":"a","v":"1"}"#), ("b", r#"{"k":"b","v":"2"}"#)]);
-        let (left, progress) = continued("k,v\na,1\nb,2\nc,3\n", &two).unwrap();
-        assert_eq!((left, progress), (vec![b"c".to_vec()], two.clone()));
-        // A file that was imported whole, and has grown since.
-        let whole = Progress { finished: true, ..two.clone() };
-        assert_eq!(continued("k,v\na,1\nb,2\nc,3\n", &whole).unwrap().0, [b"c"]);
-        for changed in ["k,v\na,1\nb,X\nc,3\n", "k,v\na,1\n"] {
-            let refused = continued(changed, &two).unwrap_err();
-            assert!(refused.message.contains("not those that were imported before"), "{refused}");
-        }
-    }
-
-    #[test]
-    fn keys_that_get_printed_with_the_clients_prefix_are_not_prefixed_again() {
-        let entry = |key: &str| {
-            format!(
-                "{{\"key\":\"{key}\",\"value\":\"1\",\"create_revision\":1,\"mod_revision\":1,\"version\":1}}\n"
-            )
-        };
-        let typed_by_hand = "{\"key\":\"acme/c\",\"value\":\"3\"}\n";
-        let (own, others) = (entry("acme/a"), entry("b"));
-        let file = tempfile::NamedTempFile::new().unwrap();
-        for (typed, entries, keys) in [
-            (None, [&*own, typed_by_hand], Some(["acme/a", "acme/acme/c"])),
-            (None, [&others, typed_by_hand], Some(["acme/b", "acme/acme/c"])),
-            // With such a file, another client's `a` and this client's `acme/a` would become one key.
-            (None, [&own, &others], None),
-            (None, [&others, &own], None),
-            (Some("acme/"), [&own, &others], Some(["acme/acme/a", "acme/b"])),
-            (Some(""), [&own, &others], Some(["acme/a", "b"])),
-        ] {
-            std::fs::write(file.path(), entries.concat()).unwrap();
-            let prefix = typed.map(str::to_owned);
-            let import = Import { key: None, layout: None, prefix, ..import(false) };
-            let import = Import { file: file.path().into(), ..import };
-            let reading =
-                import.reading(b"acme/", (Limits::default(), Arc::default()), 2 << 20).unwrap();
-            let mut records = Input::open(file.path()).unwrap().stream(reading, Arc::default());
-            let found = std::iter::from_fn(|| records.blocking_recv());
-            let found: Result<Vec<_>, _> =
-                found.map(|found| found.map(|found| found.record.key)).collect();
-            match (found, keys) {
-                (Ok(found), Some(keys)) => assert_eq!(found, keys.map(str::as_bytes), "{typed:?}"),
-                (Err(error), None) => {
-                    assert!(error.line == 2 && error.reason.contains("--prefix"), "{error}");
-                }
-                (found, keys) => panic!("{typed:?}: {found:?} in place of {keys:?}"),
-            }
-        }
-    }
-
-    #[test]
-    fn an_import_that_release_0_1_0_began_is_continued() {
-        let text = "{\"key\":\"a\",\"value\":1.10}\n{\"key\":\"b\",\"value\":{\"z\":1,\"a\":2}}\n\
-                    {\"key\":\"c\",\"value\":3}\n";
-        let earlier = progress_of(&[("a", "1.1"), ("b", r#"{"a":2,"z":1}"#)]);
-        let (left, progress) = continued(text, &earlier).unwrap();
-        assert_eq!(left, [b"c"]);
-        // The progress continues with the digest of the values as they stand in the file.
-        assert_eq!(progress, progress_of(&[("a", "1.10"), ("b", r#"{"z":1,"a":2}"#)]));
-        let earlier = progress_of(&[("a", r#"{"k":"a"," v":" 1","":""}"#)]);
-        assert_eq!(continued("k, v,\na, 1,\nb, 2,\n", &earlier).unwrap().0, [b"b"]);
-    }
 }

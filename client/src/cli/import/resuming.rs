@@ -1,0 +1,166 @@
+//! How an import finds its progress key, and the record at which it continues.
+
+use conclave_client_lib::client::Client;
+use conclave_client_lib::text::thousands;
+use std::io::Write as _;
+use std::path::Path;
+use tokio::sync::mpsc;
+
+use super::Import;
+use super::input::PROGRESS;
+use super::pipeline::Progress;
+use super::record::{ParsedRecord, RecordError};
+use crate::cli::output::{Failure, printable};
+
+/// The name of the progress key that all imports from standard input shared in earlier releases. The names for pipes
+/// begin with it.
+const SHARED_NAME: &str = "stdin";
+
+/// The most unfinished imports from pipes that `--resume` without a name lists.
+const UNFINISHED_MAX: usize = 5;
+
+/// The most progress keys of pipes that are searched for unfinished imports. Each import from a pipe that was continued
+/// leaves one.
+const PIPES_MAX: u32 = 10_000;
+
+/// The progress key of one import.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Checkpoint {
+    name: String,
+    pub(super) key: Vec<u8>,
+    /// Whether the name was made up for a pipe; the key is then deleted when the import is done.
+    pub(super) temporary: bool,
+}
+
+impl Import {
+    /// The name for the progress key: that of `--name`, or else the file's. A pipe has none, because the next pipe
+    /// would share it.
+    pub(super) fn file_name(&self) -> Option<String> {
+        if let Some(name) = &self.name {
+            return Some(name.clone());
+        }
+        let piped = ["/dev", "/proc"].iter().any(|root| self.file.starts_with(root))
+            && !self.file.symlink_metadata().is_ok_and(|it| it.is_file());
+        let name = self.file.file_name().filter(|name| !piped && *name != "-")?;
+        Some(name.to_string_lossy().into_owned())
+    }
+
+    pub(super) async fn checkpoint(&self, client: &Client) -> Result<Checkpoint, Failure> {
+        let prefix = client.prefix();
+        if let Some(name) = self.file_name() {
+            return Ok(Checkpoint::new(prefix, name, false));
+        }
+        if self.resume {
+            let shared = Checkpoint::new(prefix, SHARED_NAME.to_owned(), false);
+            let (held, _) = client.get(&shared.key).await?;
+            let progress =
+                held.and_then(|held| serde_json::from_slice::<Progress>(&held.value).ok());
+            if progress.is_some_and(|progress| !progress.finished) {
+                return Ok(shared);
+            }
+        }
+        Ok(Checkpoint::new(prefix, piped_name(), true))
+    }
+
+    /// Warns that there is nothing to resume. For a pipe it also lists unfinished imports that the user may mean,
+    /// because an import from a pipe is found only by its name.
+    pub(super) async fn tell_nothing_found(
+        &self,
+        client: &Client,
+        checkpoint: &Checkpoint,
+    ) -> Result<(), Failure> {
+        let mut text = "no earlier import to resume; starting with the first record".to_owned();
+        if checkpoint.temporary {
+            let piped =
+                [client.prefix(), PROGRESS.as_bytes(), SHARED_NAME.as_bytes(), b"-"].concat();
+            let (entries, _, _) = client.prefixed(&piped, PIPES_MAX).await?;
+            let unfinished = entries.iter().filter_map(|entry| {
+                let name = &entry.key[client.prefix().len() + PROGRESS.len()..];
+                let progress = serde_json::from_slice::<Progress>(&entry.value).ok();
+                Some((name, progress.filter(|progress| !progress.finished)?))
+            });
+            for (name, progress) in unfinished.take(UNFINISHED_MAX) {
+                text.push_str(&format!(
+                    "\n  to resume a pipe that stopped after {} records, add --name {}",
+                    thousands(progress.records),
+                    printable(&String::from_utf8_lossy(name))
+                ));
+            }
+        }
+        // The import goes on even if the warning cannot be shown.
+        let _ = writeln!(std::io::stderr(), "warning: {text}");
+        Ok(())
+    }
+
+    /// The progress from which to start, according to the value of the progress key.
+    pub(super) fn start(&self, held: Option<&[u8]>) -> Result<Progress, Failure> {
+        let Some(held) = held else { return Ok(Progress::start()) };
+        let progress: Progress = serde_json::from_slice(held).map_err(|error| {
+            Failure::invalid(format!(
+                "the progress key of this import holds no progress ({error}); choose another --name"
+            ))
+        })?;
+        if self.resume {
+            return Ok(progress);
+        }
+        if !progress.finished && progress.records > 0 {
+            // The import goes on even if the note cannot be shown.
+            let _ = writeln!(
+                std::io::stderr(),
+                "an import of this name stopped after {} records; starting over, --resume would continue",
+                thousands(progress.records)
+            );
+        }
+        Ok(Progress::start())
+    }
+}
+
+impl Checkpoint {
+    /// The key lies under the prefix that this client may write. Elsewhere the client could not write it.
+    pub(super) fn new(prefix: &[u8], name: String, temporary: bool) -> Self {
+        let key = [prefix, PROGRESS.as_bytes(), name.as_bytes()].concat();
+        Self { name, key, temporary }
+    }
+
+    /// The options that continue an import that ended early.
+    pub(super) fn resume(&self) -> String {
+        let name = if self.temporary { format!(" --name {}", self.name) } else { String::new() };
+        format!("--resume{name}")
+    }
+
+    pub(super) fn how_to_go_on(&self) -> String {
+        format!("run again with {}; it skips what is already stored", self.resume())
+    }
+}
+
+/// A name for an import from a pipe, which no other import has.
+pub(super) fn piped_name() -> String {
+    format!("{SHARED_NAME}-{:08x}", rand::random::<u32>())
+}
+
+/// Skips the records that are in the ledger already and checks that they are the same. Returns the progress after them.
+pub(super) async fn skip(
+    records: &mut mpsc::Receiver<Result<ParsedRecord, RecordError>>,
+    start: &Progress,
+    file: &Path,
+) -> Result<Progress, Failure> {
+    let (mut reached, mut earlier) = (Progress::start(), Progress::start());
+    while reached.records < start.records {
+        let Some(found) = records.recv().await else { break };
+        let found =
+            found.map_err(|error| Failure::invalid(format!("{}: {error}", file.display())))?;
+        reached = reached.after_found(&found);
+        earlier = earlier.after(&found.as_read_earlier());
+    }
+    let same =
+        |progress: &Progress| (progress.records, progress.digest) == (start.records, start.digest);
+    if same(&reached) || same(&earlier) {
+        return Ok(reached);
+    }
+    Err(Failure::invalid(format!(
+        "the first {} records of {} are not those that were imported before; without --resume the import \
+         starts over, and --name gives this file a progress key of its own",
+        thousands(start.records),
+        file.display()
+    )))
+}
