@@ -19,7 +19,7 @@ use crate::common::types::{ClientId, Epoch, ReadToken, ReplicaId, Sequence, Sess
 use crate::common::version::Consent;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
-use conclave_crypto::versions::Feature;
+use conclave_crypto::versions::{Capability, Feature};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -148,7 +148,7 @@ pub struct Checkpointed {
 pub enum Effect<M> {
     /// Journal this record. Unless it is lazy, later effects wait until it is durable.
     Persist(Record),
-    /// Send a message, best effort: engines expect that messages are lost. Peers that lack its [`Engine::feature`] do
+    /// Send a message, best effort: engines expect that messages are lost. Peers that lack its [`Engine::capability`] do
     /// not get it.
     Send {
         /// The receivers.
@@ -676,8 +676,13 @@ pub trait Engine: Send + fmt::Display {
         Vec::new()
     }
 
-    /// The feature that a connection needs to carry this message; `None` if every release knows it. The message is not
-    /// sent to peers that lack the feature, so the protocol must work without it.
+    /// The capability that a connection needs to carry this message; `None` if every release knows it. The message is not
+    /// sent to peers that lack the capability, so the protocol must work without it.
+    fn capability(message: &Self::Message) -> Option<Capability> {
+        Self::feature(message).map(Capability::from)
+    }
+
+    /// As [`Self::capability`], for the messages up to release 0.5. Senders ask that function instead.
     fn feature(_message: &Self::Message) -> Option<Feature> {
         None
     }

@@ -15,7 +15,7 @@ use conclave_consensus::common::membership::Membership;
 use conclave_consensus::common::types::Epoch;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::common::wire;
-use conclave_crypto::versions::Feature;
+use conclave_crypto::versions::{Capability, Feature};
 use std::fmt;
 use std::sync::Arc;
 
@@ -77,6 +77,10 @@ impl Engine for LoneLeader {
 
     fn encode(message: &Message) -> Vec<u8> {
         Raft::encode(message)
+    }
+
+    fn capability(message: &Message) -> Option<Capability> {
+        Raft::capability(message)
     }
 
     fn feature(message: &Message) -> Option<Feature> {

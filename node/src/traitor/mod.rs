@@ -33,7 +33,7 @@ use conclave_consensus::common::membership::{Member, Membership};
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::common::version::Consent;
 use conclave_crypto::digest::Digest;
-use conclave_crypto::versions::Feature;
+use conclave_crypto::versions::{Capability, Feature};
 use std::collections::{BTreeSet, VecDeque};
 use std::fmt;
 use std::path::PathBuf;
@@ -267,6 +267,13 @@ impl<E: Honest> Engine for Traitor<E> {
         match message {
             TraitorMessage::Message(message) => E::encode(message),
             TraitorMessage::Raw(bytes) => bytes.to_vec(),
+        }
+    }
+
+    fn capability(message: &Self::Message) -> Option<Capability> {
+        match message {
+            TraitorMessage::Message(message) => E::capability(message),
+            TraitorMessage::Raw(_) => None,
         }
     }
 

@@ -278,11 +278,11 @@ impl PeerMeshHandle {
         class: Class,
         frame: Bytes,
     ) -> bool {
-        self.queue(To::One(to), feature, class, &frame, &[]) > 0
+        self.queue(To::One(to), feature.map(Capability::from), class, &frame, &[]) > 0
     }
 
     /// Queues an engine's message. Returns for how many peers it was queued: a peer is left out if its version lacks the
-    /// message's feature, or if it has not yet acknowledged an earlier copy of the message's batch or request.
+    /// message's capability, or if it has not yet acknowledged an earlier copy of the message's batch or request.
     pub(crate) fn send_message<E: Engine>(
         &self,
         to: To,
@@ -290,13 +290,13 @@ impl PeerMeshHandle {
         message: &E::Message,
     ) -> usize {
         let frame = Bytes::from(E::encode(message));
-        self.queue(to, E::feature(message), class, &frame, &E::payloads(message))
+        self.queue(to, E::capability(message), class, &frame, &E::payloads(message))
     }
 
     pub(super) fn queue(
         &self,
         to: To,
-        feature: Option<Feature>,
+        capability: Option<Capability>,
         class: Class,
         frame: &Bytes,
         payloads: &[Payload],
@@ -308,7 +308,7 @@ impl PeerMeshHandle {
         };
         let (mut queued, mut wake) = (0, false);
         for (_, member) in receivers {
-            let pushed = member.push(feature, class, frame.clone(), payloads);
+            let pushed = member.push(capability, class, frame.clone(), payloads);
             wake |= pushed == Some(Pushed::Listed);
             queued += usize::from(matches!(pushed, Some(Pushed::Listed | Pushed::Queued)));
         }
@@ -341,7 +341,7 @@ impl PeerMeshHandle {
 
     /// Like [`Self::broadcast`] for a frame that may need a feature: peers whose version lacks it are left out.
     pub fn broadcast_if(&self, feature: Option<Feature>, class: Class, frame: &Bytes) -> usize {
-        self.queue(To::Others, feature, class, frame, &[])
+        self.queue(To::Others, feature.map(Capability::from), class, frame, &[])
     }
 
     /// The version that the connection to a peer speaks; `None` if there is no connection.
@@ -532,12 +532,12 @@ impl Member {
         added
     }
 
-    /// `None` when there is no connection, which counts as a drop, when it lacks the feature, or when one of the payloads is
+    /// `None` when there is no connection, which counts as a drop, when it lacks the capability, or when one of the payloads is
     /// in flight. The version is checked here, under the lock, because the peer may come back with an older release at any
     /// time.
     fn push(
         &self,
-        feature: Option<Feature>,
+        capability: Option<Capability>,
         class: Class,
         bytes: Bytes,
         payloads: &[Payload],
@@ -551,7 +551,8 @@ impl Member {
             if payloads.is_empty() { None } else { Some(live.in_flight.begin(payloads)?) };
         let bytes = if payloads.is_empty() { bytes } else { live.transfers.time(bytes) };
         let frame = Frame { bytes, transmission };
-        live.version.carries(feature).then(|| live.lanes[class.index()].push(frame))
+        let is_known = capability.is_none_or(|it| live.version.supports(it));
+        is_known.then(|| live.lanes[class.index()].push(frame))
     }
 
     fn is_up(&self) -> bool {

@@ -2,6 +2,7 @@
 //! conditions are polled, both under one generous deadline.
 
 mod clients;
+mod needing;
 mod peers;
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

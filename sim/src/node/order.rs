@@ -12,7 +12,7 @@ use conclave_consensus::agreement::replica::JournalWrite;
 use conclave_consensus::common::membership::{Member, Membership};
 use conclave_consensus::common::types::{ClientId, ReplicaId, SessionId};
 use conclave_consensus::common::version::Consent;
-use conclave_crypto::versions::Feature;
+use conclave_crypto::versions::Capability;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
 use std::fmt;
@@ -129,8 +129,8 @@ impl<E: Engine> Engine for Counted<E> {
         E::encode(message)
     }
 
-    fn feature(message: &E::Message) -> Option<Feature> {
-        E::feature(message)
+    fn capability(message: &E::Message) -> Option<Capability> {
+        E::capability(message)
     }
 
     fn bulky(message: &E::Message) -> bool {

@@ -7,8 +7,9 @@ use conclave_consensus::agreement::engine::To;
 use conclave_consensus::common::in_flight::Payload;
 use conclave_consensus::common::types::{ReplicaId, Sequence, Timestamp};
 use conclave_crypto::framing::{ALPN_PEER, Role};
-use conclave_crypto::versions::{Feature, WireProtocol};
+use conclave_crypto::versions::{Capability, Feature, WireProtocol};
 
+use super::needing::Needing;
 use super::*;
 
 pub(super) fn config(id: u16) -> PeerMeshConfig {
@@ -138,7 +139,7 @@ fn greet(rogue: &Rogue, node: &Node) -> (Connection, SendStream) {
 }
 
 #[test]
-fn a_frame_that_needs_a_feature_goes_only_to_peers_whose_version_has_it() {
+fn a_frame_that_needs_a_capability_goes_only_to_peers_whose_version_has_it() {
     let (node, released) = victim(|_| {});
     let newer = Node::start(2);
     let unreachable = peer(0, SocketAddr::from(([127, 0, 0, 1], 9)));
@@ -154,6 +155,8 @@ fn a_frame_that_needs_a_feature_goes_only_to_peers_whose_version_has_it() {
     assert_eq!(newer.frames(1, Class::Bulk), std::slice::from_ref(&frame));
     assert_eq!(node.mesh.broadcast_if(feature, Class::Vote, &frame), 1);
     assert_eq!(node.mesh.broadcast_if(None, Class::Vote, &frame), 2);
+    let send = |needs| node.mesh.send_message::<Needing>(To::Others, Class::Vote, &needs);
+    assert_eq!((send(Some(Capability::ClusterVersion4)), send(None)), (1, 2));
     stop([node, newer]);
 }
 
