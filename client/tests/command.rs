@@ -2,6 +2,7 @@
 
 use crate::sequencer;
 
+use rustix::process::{Pid, Signal, kill_process};
 use sequencer::{Mode, Sequencer};
 use serde_json::Value;
 use std::fs::File;
@@ -296,8 +297,7 @@ pub(crate) fn interrupted(child: &mut Child) -> Option<i32> {
     // Wait until the command watches for the signal, which would otherwise just kill it.
     let status = format!("/proc/{}/status", child.id());
     until(child, |_| watches_for_interrupts(&std::fs::read_to_string(&status).ok()?));
-    let killed = Command::new("kill").args(["-s", "INT", &child.id().to_string()]).status();
-    assert!(killed.expect("every system has `kill`").success());
+    kill_process(Pid::from_child(child), Signal::INT).expect("our own child");
     until(child, |child| child.try_wait().expect("our own child")).code()
 }
 

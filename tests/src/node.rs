@@ -4,6 +4,7 @@ use crate::command::{self, Outcome};
 use crate::traitor::Attack;
 use crate::{binaries, http, wait};
 use conclave_client::cli::for_demo::{Process, as_replica};
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::fs;
 use std::io;
@@ -144,7 +145,7 @@ impl Node {
     /// # Panics
     /// If it does not run, does not end, or ends with an error.
     pub fn stop(&mut self) {
-        self.signal("TERM");
+        self.signal(Signal::TERM);
         let status = self.wait_for_exit();
         assert!(status.success(), "{} ended on SIGTERM with {status}", self.home.display());
     }
@@ -155,7 +156,7 @@ impl Node {
     /// # Panics
     /// If it does not run or does not stop.
     pub fn pause(&self) {
-        self.signal("STOP");
+        self.signal(Signal::STOP);
         let process = self.process.as_ref().expect("it runs").id();
         wait::until(&format!("{} to stand still", self.home.display()), || {
             match running_thread(process) {
@@ -168,7 +169,7 @@ impl Node {
 
     /// Sends SIGCONT.
     pub fn resume(&self) {
-        self.signal("CONT");
+        self.signal(Signal::CONT);
     }
 
     /// Waits for the process to end by itself.
@@ -182,17 +183,14 @@ impl Node {
         })
     }
 
-    /// Sends it a signal by name, and does not wait.
+    /// Sends it a signal, and does not wait.
     ///
     /// # Panics
     /// If it does not run.
-    pub fn signal(&self, name: &str) {
+    pub fn signal(&self, signal: Signal) {
         let process = self.process.as_ref().expect("it runs");
-        let status = Command::new("kill")
-            .args(["-s", name, &process.id().to_string()])
-            .status()
-            .expect("every system has `kill`");
-        assert!(status.success(), "kill -s {name}: {status}");
+        let id = process.id().try_into().ok().and_then(Pid::from_raw);
+        kill_process(id.expect("the id of a process"), signal).expect("our own child");
     }
 
     /// The status that it reports about itself.

@@ -98,13 +98,10 @@ fn the_ledger_of_a_running_replica_is_known_to_be_in_use_from_another_container(
         let options = ["--map-root-user", "--pid", "--fork", "--mount-proc"];
         conclave_tests::command::run(Path::new("unshare"), options.iter().chain(words))
     };
-    let probe = apart(&["true"]);
-    assert_eq!(
-        probe.code, 0,
-        "this test needs user and PID namespaces; allow them (on Ubuntu: \
-         sysctl kernel.apparmor_restrict_unprivileged_userns=0), or leave the test out with --skip: {}",
-        probe.stderr
-    );
+    if apart(&["true"]).code != 0 {
+        let reason = "this system allows no user and PID namespaces";
+        return conclave_tests::skipped("a ledger that another container uses", reason);
+    }
     apart(&[&node, "ledger", "verify", "--home", &home]).succeeds();
     apart(&[&node, "recover", &home]).exits(6).says(&["another container"]);
 }

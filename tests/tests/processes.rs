@@ -3,6 +3,7 @@
 use conclave_tests::cluster::Setup;
 use conclave_tests::machine::Machine;
 use conclave_tests::{Cluster, http, wait};
+use rustix::process::Signal;
 use std::fs::{self, File, OpenOptions};
 use std::io::Write as _;
 use std::os::unix::net::UnixDatagram;
@@ -54,8 +55,8 @@ fn a_terminal_that_closes_stops_a_replica_unless_the_replica_ignores_sighup() {
     cluster.nodes[3].start_from_shell("exec env --default-signal=HUP \"$0\" \"$@\"");
     cluster.start_all();
     cluster.wait_ready();
-    cluster.nodes[2].signal("HUP");
-    cluster.nodes[3].signal("HUP");
+    cluster.nodes[2].signal(Signal::HUP);
+    cluster.nodes[3].signal(Signal::HUP);
     let status = cluster.nodes[3].wait_for_exit();
     assert!(status.success(), "{status}");
     cluster.conclave(0, &["put", "terminal", "closed"]).succeeds();
@@ -72,12 +73,12 @@ fn a_second_interrupt_ends_a_replica_that_takes_long_to_stop() {
     for other in (0..3).filter(|other| *other != leader) {
         cluster.nodes[other].kill();
     }
-    cluster.nodes[leader].signal("INT");
+    cluster.nodes[leader].signal(Signal::INT);
     wait::until("the leader to stop", || {
         let stopping = cluster.nodes[leader].log_text().contains("stopping");
         stopping.then_some(()).ok_or_else(|| "it does not say so".to_owned())
     });
-    cluster.nodes[leader].signal("INT");
+    cluster.nodes[leader].signal(Signal::INT);
     let status = cluster.nodes[leader].wait_for_exit();
     assert_eq!(status.code(), Some(INTERRUPTED), "{status}");
     cluster.start_all();
@@ -102,7 +103,7 @@ fn a_second_interrupt_ends_a_replica_whose_disk_hangs_while_it_stops() {
         names.filter(|name| name.to_string_lossy().ends_with(".sst")).count()
     };
     let before = tables(&cluster);
-    cluster.nodes[0].signal("TERM");
+    cluster.nodes[0].signal(Signal::TERM);
     wait::until("the replica to flush its ledger", || match tables(&cluster) {
         now if now > before => Ok(()),
         now => Err(format!("{now} files")),
@@ -110,7 +111,7 @@ fn a_second_interrupt_ends_a_replica_whose_disk_hangs_while_it_stops() {
     let reason = cluster.nodes[0].ready().expect_err("a replica that is stopping is not ready");
     assert!(reason.contains("this replica is stopping"), "{reason}");
     assert_eq!(cluster.nodes[0].ended(), None, "the replica runs until its ledger is on the disk");
-    cluster.nodes[0].signal("TERM");
+    cluster.nodes[0].signal(Signal::TERM);
     // It ends with an exit code, or by a signal.
     let status = cluster.nodes[0].wait_for_exit();
     assert!(!status.success(), "{status}");
