@@ -15,3 +15,13 @@ pub use crate::proven_height::proven_height;
 pub use crate::stored_members::StoredMembers;
 pub use crate::version::version_3_height;
 pub use conclave_consensus::clients::client::client_core::Signing;
+
+/// A random value for the benchmark. The generator is generic, and would take a third of the benchmark's time if it were
+/// compiled in the command line, which the everyday build does not optimize.
+#[must_use]
+#[inline(never)]
+pub fn random_value(bytes: usize) -> Vec<u8> {
+    let mut value = vec![0; bytes];
+    rand::fill(&mut value[..]);
+    value
+}

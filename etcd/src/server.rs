@@ -1,6 +1,6 @@
 //! Accepts connections, and serves gRPC and plain HTTP on each.
 
-use futures_util::future::{FutureExt as _, select_all};
+use futures_util::future::{BoxFuture, FutureExt as _, select_all};
 use http::Request;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -139,7 +139,7 @@ impl Server {
         let gateway = Arc::new(gateway);
         let probes = probes.iter().map(|it| serve_probes(&gateway, it).boxed());
         let serving = async {
-            let clients = listeners.iter().map(|it| serve_clients(&gateway, it).boxed());
+            let clients = listeners.iter().map(|it| serve_clients(&gateway, it));
             let stopped = tokio::select! {
                 (never, ..) = select_all(clients) => match never {},
                 stopped = stop => stopped,
@@ -165,7 +165,17 @@ impl Server {
     }
 }
 
-async fn serve_clients(gateway: &Arc<Gateway>, listener: &Listener) -> Infallible {
+/// An `async fn` is compiled in the crate that polls it. The box keeps the whole server in this crate, which is optimized
+/// also where the command line is not.
+#[inline(never)]
+fn serve_clients<'a>(
+    gateway: &'a Arc<Gateway>,
+    listener: &'a Listener,
+) -> BoxFuture<'a, Infallible> {
+    accept_clients(gateway, listener).boxed()
+}
+
+async fn accept_clients(gateway: &Arc<Gateway>, listener: &Listener) -> Infallible {
     loop {
         let accepted = listener.accept().await;
         let Ok(permit) = gateway.metrics.connections.take() else {

@@ -1,6 +1,7 @@
 //! The transactions of a load.
 
 use clap::{Args, ValueEnum};
+use conclave_client_lib::for_cli::random_value;
 use conclave_consensus::execution::kv::{Operation, Transaction};
 use rand::{Rng as _, RngExt as _};
 use serde::{Deserialize, Serialize};
@@ -137,11 +138,8 @@ impl Workload {
     /// Puts of random bytes under the next keys.
     pub fn puts(&self) -> Transaction {
         let first = self.next.fetch_add(self.operations(), Ordering::Relaxed);
-        let then = (first..first + self.operations()).map(|number| {
-            let mut value = vec![0; self.size];
-            rand::rng().fill_bytes(&mut value);
-            Operation::Put { key: self.key(number), value }
-        });
+        let then = (first..first + self.operations())
+            .map(|number| Operation::Put { key: self.key(number), value: random_value(self.size) });
         Transaction { then: then.collect(), ..Transaction::default() }
     }
 
