@@ -84,9 +84,10 @@ const DEPENDENCIES_FORBIDDEN: [(&str, &[&str]); 7] = [
 ];
 
 /// Modules whose files import each other one way, and how code of the same crate names them beside `super`.
-const LAYERED: [(&str, &str); 15] = [
+const LAYERED: [(&str, &str); 16] = [
     ("client-lib/src", "crate::"),
     ("client-lib/src/driver", "crate::driver::"),
+    ("client/records/src", "crate::"),
     ("client/src/cli/import", "crate::cli::import::"),
     ("config/src", "crate::"),
     ("consensus/src/agreement/byzantine", "crate::agreement::byzantine::"),

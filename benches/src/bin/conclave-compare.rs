@@ -2,7 +2,7 @@
 
 /// The loads run in this process, so it has the allocator of `conclave`.
 #[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+static ALLOCATOR: conclave_node::Allocator = conclave_node::Allocator;
 
 fn main() -> std::process::ExitCode {
     conclave_benches::compare::main()

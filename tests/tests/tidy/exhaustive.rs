@@ -12,9 +12,10 @@ use syn::{Attribute, Fields, Item, Meta, Visibility};
 const RELEASED: &str = include_str!("../../released/exhaustive.txt");
 
 /// The code that users' programs may depend on.
-const LIBRARIES: [&str; 11] = [
+const LIBRARIES: [&str; 12] = [
     "application",
     "client-lib/src",
+    "client/records/src",
     "client/src",
     "config/src",
     "consensus/src",

@@ -3,6 +3,10 @@
 
 use conclave_client_lib::sealing::Seals;
 use conclave_consensus::common::membership::Limits;
+use conclave_records::{
+    KeySource, Layout, Options, ParsedRecord, Record, RecordError, Records, Repeats, Syntax,
+    open_with,
+};
 use encoding_rs::Encoding;
 use std::fs::File;
 use std::io::{self, Seek as _, SeekFrom, Write as _};
@@ -14,9 +18,6 @@ use tokio::sync::mpsc;
 
 use super::meter::Counted;
 use super::pipeline::Progress;
-use super::record::{ParsedRecord, Record, RecordError};
-use super::records::{self, KeySource, Layout, Options, Records, Repeats};
-use super::syntax::Syntax;
 use crate::cli::output::{Failure, printable};
 
 /// Records that are read before the import takes them.
@@ -158,8 +159,7 @@ impl Reading {
             separator: self.separator,
             encoding: self.encoding,
         };
-        let records =
-            records::open_with(Counted::new(file, bytes), options, &self.syntax, self.repeats)?;
+        let records = open_with(Counted::new(file, bytes), options, &self.syntax, self.repeats)?;
         if let Some(source) = records.key_source() {
             self.key_source.get_or_init(|| source);
         }

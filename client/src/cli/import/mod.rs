@@ -1,25 +1,13 @@
 //! `conclave import`: writes the records of a file to the ledger, each exactly once.
 
-mod decode;
-mod dialect;
-mod etcd;
-mod guesses;
 mod input;
-mod json;
 pub mod meter;
 pub mod pipeline;
-mod quoting;
-mod record;
 pub mod records;
 mod resuming;
-mod rows;
-mod sample;
 mod sealing;
-mod syntax;
 #[cfg(test)]
 mod tests;
-
-pub(super) use decode::decode;
 
 use clap::Args;
 use conclave_client_lib::client::{Client, Committed, transaction_bytes_max};
@@ -30,6 +18,10 @@ use conclave_config::ExitCode;
 use conclave_config::home::seals_file::SealsFile;
 use conclave_consensus::common::membership::Limits;
 use conclave_consensus::execution::kv::Transaction;
+use conclave_records::{
+    Header, KeySource, Layout, ParsedRecord, Quotes, RecordError, Repeats, Syntax, parse_encoding,
+    parse_separator,
+};
 use encoding_rs::Encoding;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
@@ -43,11 +35,8 @@ use super::output::{Failure, Format, print, print_json};
 use input::{Input, Reading};
 use meter::Meter;
 use pipeline::{Imported, Pipeline, Shape, Stopped, overhead_of_one};
-use record::{ParsedRecord, RecordError};
-use records::{KeySource, Layout, Repeats};
 use resuming::{Checkpoint, piped_name, skip};
 use sealing::Sender;
-use syntax::{Header, Quotes, Syntax};
 
 /// Transactions on their way at once.
 const WINDOW: usize = 8;
@@ -100,10 +89,10 @@ pub(super) struct Import {
     #[arg(long)]
     layout: Option<Layout>,
     /// The separator of CSV fields: a character, or comma, semicolon, tab, bar [default: detected from the header]
-    #[arg(long, value_name = "CHARACTER", value_parser = dialect::parse_separator)]
+    #[arg(long, value_name = "CHARACTER", value_parser = parse_separator)]
     delimiter: Option<u8>,
     /// The text's encoding, such as windows-1252 [default: by its byte-order mark, or else UTF-8]
-    #[arg(long, value_name = "NAME", value_parser = decode::parse_encoding)]
+    #[arg(long, value_name = "NAME", value_parser = parse_encoding)]
     encoding: Option<&'static Encoding>,
     /// A prefix for every key [default: the prefix that this client may write; keys that `get -w json` printed with it stay as they are]
     #[arg(long, value_name = "TEXT")]

@@ -18,12 +18,11 @@ use conclave_consensus::execution::kv::{
 };
 use conclave_crypto::digest::{Digest, digest};
 use conclave_crypto::envelope::sealed_bytes;
+use conclave_records::{ParsedRecord, Record, RecordError};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::future::Future;
 use tokio::task::JoinHandle;
-
-use super::record::{ParsedRecord, Record, RecordError};
 
 /// The value of the progress key. It is JSON, so that `get` shows it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

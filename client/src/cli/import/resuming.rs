@@ -2,6 +2,7 @@
 
 use conclave_client_lib::client::Client;
 use conclave_client_lib::text::thousands;
+use conclave_records::{ParsedRecord, RecordError};
 use std::io::Write as _;
 use std::path::Path;
 use tokio::sync::mpsc;
@@ -9,7 +10,6 @@ use tokio::sync::mpsc;
 use super::Import;
 use super::input::PROGRESS;
 use super::pipeline::Progress;
-use super::record::{ParsedRecord, RecordError};
 use crate::cli::output::{Failure, printable};
 
 /// The name of the progress key that all imports from standard input shared in earlier releases. The names for pipes

@@ -60,7 +60,7 @@ fn the_largest_record_takes_all_room_that_a_transaction_has() {
     let held = Some(progress.encode());
     let mut pipeline = Pipeline::new(submit, key, shape, held, progress);
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-    let record = record::Record { line: 1, key: b"k".to_vec(), value };
+    let record = records::Record { line: 1, key: b"k".to_vec(), value };
     runtime.block_on(async {
         pipeline.push(record).await.unwrap();
         pipeline.flush().await.unwrap_err();
@@ -87,7 +87,7 @@ fn continued(text: &str, start: &Progress) -> Result<(Vec<Vec<u8>>, Progress), F
 
 fn progress_of(records: &[(&str, &str)]) -> Progress {
     records.iter().fold(Progress::start(), |progress, (key, value)| {
-        progress.after(&record::Record { line: 0, key: (*key).into(), value: (*value).into() })
+        progress.after(&records::Record { line: 0, key: (*key).into(), value: (*value).into() })
     })
 }
 

@@ -1,13 +1,13 @@
 //! Reads and verifies the file of a receipt for a command.
 
 use super::facts::Verified;
-use crate::cli::import::decode;
 use crate::cli::output::{Failure, warn};
 use conclave_config::{ExitCode, date};
 use conclave_consensus::clients::receipt::{
     AnyReceipt, Demand, DemandError, RECEIPT_BYTES_MAX, ReceiptError, SignerCount,
 };
 use conclave_consensus::common::membership::Genesis;
+use conclave_records::decode;
 use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;

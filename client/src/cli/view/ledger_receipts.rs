@@ -12,13 +12,13 @@ use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::execution::kv::{KeyChange, changes};
 use conclave_consensus::execution::sessions::RequestPosition;
 use conclave_crypto::envelope::Envelope;
+use conclave_records::decode;
 use serde_json::{Value, json};
 
 use super::ledger::{Version, call_json, text, words};
 use super::site::{Problem, Reply, Site};
 use crate::cli::common::require_proofs;
 use crate::cli::common::sealed_values::HIDDEN;
-use crate::cli::import::decode;
 use crate::cli::proofs::facts::{self, Place, Verified};
 use crate::cli::proofs::summary::Summary;
 

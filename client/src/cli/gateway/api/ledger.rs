@@ -7,13 +7,13 @@ use conclave_consensus::clients::receipt::AnyReceipt;
 use conclave_consensus::clients::receipt::Demand;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::sessions::RequestPosition;
+use conclave_records::decode;
 use serde::de::IgnoredAny;
 use std::sync::Arc;
 
 use super::Api;
 use super::problem::{Cause, Problem};
 use crate::cli::common::require_proofs;
-use crate::cli::import::decode;
 use crate::cli::proofs::history::history_json;
 use crate::cli::proofs::{block, facts};
 

@@ -9,6 +9,7 @@ use conclave_config::home::encryption_keys::EncryptionKeys;
 use conclave_config::home::recipient_file;
 use conclave_crypto::Signed;
 use conclave_crypto::envelope::Secret;
+use conclave_records::decode;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 
@@ -16,7 +17,6 @@ use super::list::{generation_json, named, recipient_json};
 use crate::cli::common::{Common, read_file, run_blocking};
 use crate::cli::governance::state_file::StateFile;
 use crate::cli::governance::{ask, prefixes};
-use crate::cli::import::decode;
 use crate::cli::output::{Failure, Format, Table, print, print_json, printable};
 
 #[derive(Debug, Args)]

@@ -2,17 +2,19 @@
 
 /// The options that settle how a file is read, beyond those in `records::Options`.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Syntax {
+#[doc(hidden)]
+pub struct Syntax {
     /// The meaning of quotes in CSV. With `None` they are read as in RFC 4180, unless that probably loses records.
-    pub(super) quotes: Option<Quotes>,
-    pub(super) header: Header,
+    pub quotes: Option<Quotes>,
+    pub header: Header,
     /// The field with the key, if JSON objects are stored whole.
-    pub(super) key_field: Option<String>,
+    pub key_field: Option<String>,
 }
 
 /// The values of `--quotes`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-pub(super) enum Quotes {
+#[doc(hidden)]
+pub enum Quotes {
     /// Quotes enclose a field, which may then contain separators and line breaks (RFC 4180)
     Csv,
     /// A quote is a character like any other, and each line is a row
@@ -21,7 +23,8 @@ pub(super) enum Quotes {
 
 /// Where the names of a CSV file's columns are.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) enum Header {
+#[doc(hidden)]
+pub enum Header {
     /// In the first line, unless that looks like a record.
     #[default]
     Assumed,

@@ -131,7 +131,7 @@ fn name(separator: u8) -> &'static str {
 ///
 /// # Errors
 /// A sentence that says what was expected.
-pub(super) fn parse_separator(text: &str) -> Result<u8, String> {
+pub fn parse_separator(text: &str) -> Result<u8, String> {
     match text {
         "comma" => Ok(b','),
         "semicolon" => Ok(b';'),

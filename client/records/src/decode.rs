@@ -17,7 +17,7 @@ const CHUNK_BYTES: usize = 64 << 10;
 ///
 /// # Errors
 /// A sentence that says what was expected.
-pub(super) fn parse_encoding(label: &str) -> Result<&'static Encoding, String> {
+pub fn parse_encoding(label: &str) -> Result<&'static Encoding, String> {
     Encoding::for_label_no_replacement(label.as_bytes()).ok_or_else(|| {
         format!("expected an encoding such as utf-8, utf-16le, windows-1252 or shift_jis, found '{label}'")
     })
@@ -118,7 +118,7 @@ impl Read for Utf8Text {
 }
 
 /// The text of a small file, in any encoding that can be recognized from its bytes.
-pub(in crate::cli) fn decode(bytes: &[u8]) -> io::Result<String> {
+pub fn decode(bytes: &[u8]) -> io::Result<String> {
     let mut text = String::new();
     let input = Box::new(io::Cursor::new(bytes.to_vec()));
     Utf8Text::new(input, None).map_err(invalid_data)?.read_to_string(&mut text)?;

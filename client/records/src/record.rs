@@ -30,7 +30,8 @@ pub struct RecordError {
 
 impl RecordError {
     /// A reason may quote the file, which somebody else may have written, so its control characters are escaped.
-    pub(super) fn new(line: u64, reason: impl Into<String>) -> Self {
+    #[doc(hidden)]
+    pub fn new(line: u64, reason: impl Into<String>) -> Self {
         Self { line, reason: printable(&reason.into()) }
     }
 }
@@ -61,18 +62,19 @@ impl From<csv::Error> for RecordError {
 
 /// A record with the details that an import needs.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct ParsedRecord {
-    pub(super) record: Record,
+#[doc(hidden)]
+pub struct ParsedRecord {
+    pub record: Record,
     /// Whether the record is written. One that is left out still counts in the progress of the import, because earlier
     /// releases wrote it.
-    pub(super) is_data: bool,
+    pub is_data: bool,
     /// Whether the record is an entry that `get` or `ledger export` printed, with its revisions. Its key is then the
     /// complete one.
-    pub(super) is_entry: bool,
+    pub is_entry: bool,
     /// Whether its value must only be stored encrypted: the file says so, or its key lies under a seal.
-    pub(super) is_sealed: bool,
+    pub is_sealed: bool,
     /// A note about the record for the user.
-    pub(super) note: Option<String>,
+    pub note: Option<String>,
     pub(super) earlier: FirstReleaseForm,
 }
 
@@ -88,7 +90,7 @@ pub(super) enum FirstReleaseForm {
 }
 
 impl ParsedRecord {
-    pub(super) fn new(record: Record) -> Self {
+    pub fn new(record: Record) -> Self {
         Self {
             record,
             is_data: true,
@@ -100,13 +102,13 @@ impl ParsedRecord {
     }
 
     /// The size of its value in the ledger.
-    pub(super) fn stored_bytes(&self) -> usize {
+    pub fn stored_bytes(&self) -> usize {
         let bytes = self.record.value.len();
         if self.is_sealed { sealed_bytes(bytes) } else { bytes }
     }
 
     /// Puts `prefix` before the key.
-    pub(super) fn prefix(&mut self, prefix: &[u8]) {
+    pub fn prefix(&mut self, prefix: &[u8]) {
         self.record.key.splice(0..0, prefix.iter().copied());
         if let FirstReleaseForm::Row { key, .. } = &mut self.earlier {
             key.splice(0..0, prefix.iter().copied());
@@ -114,7 +116,7 @@ impl ParsedRecord {
     }
 
     /// The record as release 0.1.0 read it.
-    pub(super) fn as_read_earlier(&self) -> Record {
+    pub fn as_read_earlier(&self) -> Record {
         let mut record = self.record.clone();
         match &self.earlier {
             FirstReleaseForm::Same => {}

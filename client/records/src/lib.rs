@@ -1,0 +1,24 @@
+//! Reads the files of `conclave import`: CSV and JSON, in the encodings and dialects in which people save them.
+//!
+//! This crate is apart from the command line so that the everyday build can optimize it alone. Other programs use it
+//! through `conclave_client::cli::import::records`; any release may change the items that are not there.
+
+mod decode;
+mod dialect;
+mod etcd;
+mod guesses;
+mod json;
+mod quoting;
+mod record;
+mod records;
+mod rows;
+mod sample;
+mod syntax;
+
+pub use decode::{decode, parse_encoding};
+pub use dialect::parse_separator;
+pub use record::{ParsedRecord, RECORD_BYTES_MAX, Record, RecordError};
+pub use records::{
+    KEYS_MAX, KeySource, Layout, Options, Records, Repeats, csv, json_lines, open, open_with,
+};
+pub use syntax::{Header, Quotes, Syntax};

@@ -1,0 +1,461 @@
+//! Records of a file: JSON lines or CSV, one at a time, each with the line it starts on.
+//!
+//! A line that cannot be read ends the records with an error that names it.
+
+use encoding_rs::Encoding;
+use std::collections::HashMap;
+use std::io::Read;
+
+use super::decode::Utf8Text;
+use super::json::JsonRecords;
+use super::record::{FirstReleaseForm, ParsedRecord, Record, RecordError};
+use super::rows::Rows;
+use super::sample::Sample;
+use super::syntax::{Header, Quotes, Syntax};
+
+/// Keys of one file that are remembered to notice a repeated one; 24 bytes each.
+pub const KEYS_MAX: usize = 100_000_000;
+
+/// How a file is laid out.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum Layout {
+    /// A header line, then a record per row.
+    Csv,
+    /// One JSON object per line, or a JSON array of them.
+    Jsonl,
+}
+
+impl Layout {
+    /// The layout that a file's name tells: JSON lines unless it ends in `.csv`, `.tsv` or `.tab`.
+    #[must_use]
+    pub fn of(path: &std::path::Path) -> Self {
+        Self::named(path).unwrap_or(Self::Jsonl)
+    }
+
+    /// The layout that a file's name tells; `None` if its ending is not known.
+    #[must_use]
+    pub fn named(path: &std::path::Path) -> Option<Self> {
+        let extension = path.extension()?.to_str()?.to_ascii_lowercase();
+        match extension.as_str() {
+            "csv" | "tsv" | "tab" => Some(Self::Csv),
+            "json" | "jsonl" | "ndjson" => Some(Self::Jsonl),
+            _ => None,
+        }
+    }
+}
+
+/// The treatment of a key that occurred in the file before.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Repeats {
+    /// Write it again: the later record wins.
+    Overwrite,
+    /// Report it as unreadable.
+    Refuse,
+    /// Append `#2`, `#3` and so on.
+    Number,
+}
+
+/// The user's options for a file. Whatever is `None` is found out from the file itself.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Options<'a> {
+    /// The layout.
+    pub layout: Option<Layout>,
+    /// The column of a CSV file with the key; the first one by default.
+    pub key: Option<&'a str>,
+    /// The separator between the fields of a CSV file.
+    pub separator: Option<u8>,
+    /// The encoding of the text.
+    pub encoding: Option<&'static Encoding>,
+}
+
+/// Opens the records of a CSV file.
+///
+/// # Errors
+/// When there is no header line, it names a column twice, or it has no column `key`.
+pub fn csv(
+    input: impl Read + 'static,
+    key: Option<&str>,
+    repeats: Repeats,
+) -> Result<Records, RecordError> {
+    let options = Options { key, layout: Some(Layout::Csv), ..Options::default() };
+    open(input, options, Some(repeats))
+}
+
+/// Opens the records of a file of JSON lines: `{"key": "…", "value": …}` each.
+///
+/// `value` is a string, or any other JSON value, which is stored as its text. Bytes that are no text come as
+/// `key_base64` and `value_base64`. Blank lines are skipped.
+#[must_use]
+pub fn json_lines(input: impl Read + 'static, repeats: Repeats) -> Records {
+    let options = Options { layout: Some(Layout::Jsonl), ..Options::default() };
+    open(input, options, Some(repeats))
+        .unwrap_or_else(|error| Records::new(Source::Unreadable(error), repeats))
+}
+
+/// Opens the records of a file of either layout. Without `repeats`, a repeated key is refused in CSV, because a column
+/// with repeated values is no key; in JSON lines the later record wins.
+///
+/// # Errors
+/// When the text cannot be read, or is CSV without a header that fits.
+pub fn open(
+    input: impl Read + 'static,
+    options: Options<'_>,
+    repeats: Option<Repeats>,
+) -> Result<Records, RecordError> {
+    // A caller of this function has no way to settle a doubt, so the file is read by the rules of RFC 4180.
+    let syntax = Syntax { quotes: Some(Quotes::Csv), header: Header::FirstLine, key_field: None };
+    open_with(input, options, &syntax, repeats)
+}
+
+/// As [`open`], with the further options of the command line. JSON objects that are stored whole are like rows of CSV: a
+/// repeated key is refused by default.
+pub fn open_with(
+    input: impl Read + 'static,
+    options: Options<'_>,
+    syntax: &Syntax,
+    repeats: Option<Repeats>,
+) -> Result<Records, RecordError> {
+    let mut text = Sample::new(Utf8Text::new(Box::new(input), options.encoding)?);
+    let layout = match options.layout {
+        Some(layout) => layout,
+        None if syntax.key_field.is_some() => layout_with_key(text.look(1)?),
+        None => layout(text.look(1)?),
+    };
+    let (source, usual) = match layout {
+        Layout::Csv => {
+            let rows = Rows::open(text, options.key, options.separator, syntax)?;
+            (Source::Csv(Box::new(rows)), Repeats::Refuse)
+        }
+        Layout::Jsonl => {
+            let usual =
+                if syntax.key_field.is_some() { Repeats::Refuse } else { Repeats::Overwrite };
+            (Source::Json(JsonRecords::new(text, syntax.key_field.clone())?), usual)
+        }
+    };
+    Ok(Records::new(source, repeats.unwrap_or(usual)))
+}
+
+/// The layout of a text that starts like this. Rows of several columns are CSV; everything else is left to the JSON
+/// reader, which accepts or refuses it.
+fn layout(start: &[u8]) -> Layout {
+    let start = start.trim_ascii_start();
+    let line = start.split(|byte| matches!(byte, b'\r' | b'\n')).next().unwrap_or_default();
+    let json = line.is_empty() || line.starts_with(b"{") || line.starts_with(b"[");
+    if !json && line.iter().any(|byte| b",;\t".contains(byte)) {
+        Layout::Csv
+    } else {
+        Layout::Jsonl
+    }
+}
+
+/// The layout of a text whose key the user has named. It is CSV, even with one column or a header such as `[id],[port]`,
+/// unless it starts with an object or an array of objects.
+fn layout_with_key(start: &[u8]) -> Layout {
+    let start = start.trim_ascii_start();
+    let is_json = match start.strip_prefix(b"[") {
+        Some(list) => matches!(list.trim_ascii_start().first(), None | Some(b'{' | b']')),
+        None => start.starts_with(b"{"),
+    };
+    if is_json { Layout::Jsonl } else { Layout::Csv }
+}
+
+/// The place in each record from which its key is taken.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[doc(hidden)]
+pub enum KeySource {
+    /// A column of CSV.
+    Column(String),
+    /// A field of JSON objects that are stored whole.
+    Field(String),
+}
+
+/// The records of one file in order; ends after the first error.
+pub struct Records {
+    source: Source,
+    keys: Keys,
+    failed: bool,
+}
+
+enum Source {
+    Csv(Box<Rows>),
+    Json(JsonRecords),
+    Unreadable(RecordError),
+}
+
+impl Records {
+    fn new(source: Source, repeats: Repeats) -> Self {
+        Self { source, keys: Keys::new(repeats), failed: false }
+    }
+
+    /// Where the keys come from; `None` for JSON records of the form `{"key":…,"value":…}`.
+    #[doc(hidden)]
+    pub fn key_source(&self) -> Option<KeySource> {
+        match &self.source {
+            Source::Csv(rows) => Some(KeySource::Column(rows.key_column().to_owned())),
+            Source::Json(records) => {
+                records.key_field().map(|field| KeySource::Field(field.to_owned()))
+            }
+            Source::Unreadable(_) => None,
+        }
+    }
+
+    /// The next record, with the details that an import needs.
+    #[doc(hidden)]
+    pub fn read(&mut self) -> Option<Result<ParsedRecord, RecordError>> {
+        if self.failed {
+            return None;
+        }
+        let read = match &mut self.source {
+            Source::Csv(rows) => rows.next(),
+            Source::Json(records) => records.next(),
+            Source::Unreadable(error) => Err(error.clone()),
+        };
+        let found = read.transpose()?.and_then(|mut found| {
+            if found.record.key.is_empty() {
+                return Err(RecordError::new(found.record.line, "the key is empty"));
+            }
+            let length = found.record.key.len();
+            found.record = self.keys.admit(found.record)?;
+            if let FirstReleaseForm::Row { key, .. } = &mut found.earlier {
+                key.extend(&found.record.key[length..]);
+            }
+            Ok(found)
+        });
+        self.failed = found.is_err();
+        Some(found)
+    }
+}
+
+impl Iterator for Records {
+    type Item = Result<Record, RecordError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        loop {
+            match self.read()? {
+                Ok(found) if !found.is_data => {}
+                other => return Some(other.map(|found| found.record)),
+            }
+        }
+    }
+}
+
+/// Notices repeated keys by a digest of 16 bytes each.
+struct Keys {
+    repeats: Repeats,
+    lines: HashMap<[u8; 16], u64>,
+    /// The last number that was appended to each repeated key.
+    numbers: HashMap<[u8; 16], u64>,
+}
+
+impl Keys {
+    fn new(repeats: Repeats) -> Self {
+        Self { repeats, lines: HashMap::new(), numbers: HashMap::new() }
+    }
+
+    fn admit(&mut self, mut record: Record) -> Result<Record, RecordError> {
+        if self.repeats == Repeats::Overwrite {
+            return Ok(record);
+        }
+        if self.lines.len() >= KEYS_MAX {
+            let reason = format!("a file may have {KEYS_MAX} records; split it");
+            return Err(RecordError::new(record.line, reason));
+        }
+        let plain = short_digest(&record.key);
+        let Some(first) = self.lines.insert(plain, record.line) else { return Ok(record) };
+        if self.repeats == Repeats::Refuse {
+            let key = String::from_utf8_lossy(&record.key);
+            let reason = format!(
+                "the key '{key}' appeared on line {first} already; --number-repeats appends #2, #3 …"
+            );
+            return Err(RecordError::new(record.line, reason));
+        }
+        let key = record.key.clone();
+        let number = self.numbers.entry(plain).or_insert(1);
+        loop {
+            *number += 1;
+            record.key = [key.as_slice(), format!("#{number}").as_bytes()].concat();
+            if self.lines.insert(short_digest(&record.key), record.line).is_none() {
+                return Ok(record);
+            }
+        }
+    }
+}
+
+fn short_digest(key: &[u8]) -> [u8; 16] {
+    let digest = conclave_crypto::digest::digest("import-key", &[key]);
+    let mut short = [0; 16];
+    short.copy_from_slice(&digest.as_bytes()[..16]);
+    short
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn rows(text: &'static str, key: Option<&str>, repeats: Repeats) -> Vec<(u64, String, String)> {
+        csv(text.as_bytes(), key, repeats).unwrap().map(|record| texts(record.unwrap())).collect()
+    }
+
+    fn texts(record: Record) -> (u64, String, String) {
+        let text = |bytes| String::from_utf8(bytes).unwrap();
+        (record.line, text(record.key), text(record.value))
+    }
+
+    fn csv_failure(bytes: &'static [u8], repeats: Repeats) -> (usize, RecordError) {
+        let records: Vec<_> = csv(bytes, None, repeats).unwrap().collect();
+        let last = records.len() - 1;
+        assert!(records[..last].iter().all(Result::is_ok));
+        (last, records.into_iter().next_back().unwrap().unwrap_err())
+    }
+
+    #[test]
+    fn a_csv_row_becomes_a_json_object_in_column_order() {
+        let text = "z,a\n1,\"x, \"\"y\"\"\"\n2,ü\n";
+        assert_eq!(
+            rows(text, None, Repeats::Refuse),
+            [
+                (2, "1".into(), r#"{"z":"1","a":"x, \"y\""}"#.into()),
+                (3, "2".into(), r#"{"z":"2","a":"ü"}"#.into())
+            ]
+        );
+        assert_eq!(rows(text, Some("a"), Repeats::Refuse)[1].1, "ü");
+    }
+
+    #[test]
+    fn a_last_row_without_a_line_feed_and_rows_over_several_lines_are_read() {
+        let found = rows("k,v\na,\"one\ntwo\"\nb,three", None, Repeats::Refuse);
+        assert_eq!(found[0].2, r#"{"k":"a","v":"one\ntwo"}"#);
+        assert_eq!(found[1], (4, "b".into(), r#"{"k":"b","v":"three"}"#.into()));
+        assert_eq!(rows("k,v\n", None, Repeats::Refuse), []);
+        assert_eq!(rows("k,v", None, Repeats::Refuse), []);
+    }
+
+    #[test]
+    fn a_repeated_key_is_refused_with_its_line_or_numbered() {
+        let text = "k\na\nb\na\na#2\na\n";
+        let (read, error) = csv_failure(text.as_bytes(), Repeats::Refuse);
+        assert_eq!((read, error.line), (2, 4));
+        assert!(error.reason.contains("'a' appeared on line 2"), "{error}");
+        let keys: Vec<_> =
+            rows(text, None, Repeats::Number).into_iter().map(|(_, key, _)| key).collect();
+        assert_eq!(keys, ["a", "b", "a#2", "a#2#2", "a#3"]);
+        // If each repetition tried all numbers again, this would take minutes.
+        let many = format!("k\n{}", "a\n".repeat(50_000));
+        let many = rows(many.leak(), None, Repeats::Number);
+        assert_eq!(many[49_999].1, "a#50000");
+    }
+
+    #[test]
+    fn a_bad_csv_row_is_named_with_line_and_reason_and_ends_the_records() {
+        for (bytes, read, line, reason) in [
+            (&b"k,v\na,1\nb\nc,3\n"[..], 1, 3, "expected 2 columns, found 1"),
+            (b"k,v\na,\xff\n", 0, 2, "column 'v' is not UTF-8"),
+            (b"k,v\n,1\n", 0, 2, "key is empty"),
+            (b"k,v\na,1\nb,\"open\nc,3\nd,4\n", 1, 3, "never closed"),
+            (b"k,v\nb,\"open", 0, 2, "never closed"),
+        ] {
+            let (found, error) = csv_failure(bytes, Repeats::Refuse);
+            assert_eq!((found, error.line), (read, line), "{error}");
+            assert!(error.reason.contains(reason), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_bad_header_is_refused() {
+        let failure = |text: &'static str, key| {
+            csv(text.as_bytes(), key, Repeats::Refuse).err().unwrap().reason
+        };
+        assert!(failure("", None).contains("empty file"));
+        assert!(failure("a,b,a\n", None).contains("'a' twice"));
+        assert!(failure("a,b\n", Some("c")).contains("no column 'c'; the header has 'a', 'b'"));
+    }
+
+    #[test]
+    fn an_endless_quoted_field_is_cut_at_the_limit() {
+        let endless = b"k\n\"".chain(std::io::repeat(b'x'));
+        let mut records = csv(endless, None, Repeats::Refuse).unwrap();
+        let error = records.next().unwrap().unwrap_err();
+        assert!(error.reason.contains("longer than 16 MiB"), "{error}");
+        assert!(records.next().is_none());
+    }
+
+    #[test]
+    fn json_lines_are_read_with_any_value_and_bytes() {
+        let text = "{\"key\":\"a\",\"value\":\"text\"}\n\n  \
+                    {\"value\":{\"n\":1},\"key\":\"b\"}\n{\"key_base64\":\"/w==\",\"value_base64\":\"AAE=\"}";
+        let found: Vec<_> = json_lines(text.as_bytes(), Repeats::Overwrite)
+            .map(|record| record.unwrap())
+            .map(|record| (record.line, record.key, record.value))
+            .collect();
+        assert_eq!(
+            found,
+            [
+                (1, b"a".to_vec(), b"text".to_vec()),
+                (3, b"b".to_vec(), b"{\"n\":1}".to_vec()),
+                (4, vec![0xff], vec![0, 1])
+            ]
+        );
+    }
+
+    fn parsed(text: &str, key: Option<&str>) -> Result<Vec<ParsedRecord>, RecordError> {
+        let syntax =
+            Syntax { quotes: None, header: Header::Assumed, key_field: key.map(str::to_owned) };
+        let options = Options { key, ..Options::default() };
+        let mut records = open_with(std::io::Cursor::new(text.to_owned()), options, &syntax, None)?;
+        std::iter::from_fn(|| records.read()).collect()
+    }
+
+    #[test]
+    fn the_case_of_a_keys_name_matters_only_where_it_tells_names_apart() {
+        for text in ["x,ID\n1,k\n", "ID,id\n1,k\n", r#"{"Id":"k"}"#, r#"{"ID":1,"id":"k"}"#] {
+            assert_eq!(parsed(text, Some("id")).unwrap()[0].record.key, b"k", "{text}");
+        }
+        assert!(parsed("ID,Id\n1,2\n", Some("id")).is_err());
+    }
+
+    #[test]
+    fn etcds_entries_are_decoded_in_every_arrangement_and_conclaves_are_not() {
+        let entry =
+            r#"{"key":"YWJj","create_revision":2,"mod_revision":2,"version":1,"value":"ZGVm"}"#;
+        let header = r#""header":{"cluster_id":1,"member_id":2,"revision":2,"raft_term":2}"#;
+        let dump = format!(r#"{{{header},"kvs":[{entry}],"count":1}}"#);
+        let pretty = format!("{:#}", dump.parse::<serde_json::Value>().unwrap());
+        let read = |text: &str| {
+            let found = parsed(text, None).unwrap().remove(0);
+            let (_, key, value) = texts(found.record);
+            (format!("{key}={value}"), found.note.is_some())
+        };
+        for text in [&dump, &pretty, &dump.replace(":2", ":\"2\""), &format!("[{entry}]"), entry] {
+            assert_eq!(read(text), ("abc=def".into(), false), "{text}");
+        }
+        assert_eq!(read(&entry.replace('}', r#","lease":7}"#)), ("abc=def".into(), true));
+        assert_eq!(read(&entry.replace(r#","value":"ZGVm""#, "")), ("abc=".into(), true));
+        assert_eq!(parsed(&format!("{{{header}}}"), None), Ok(Vec::new()));
+        let cut = parsed(&dump.replace("],", r#"],"more":true,"#), None).unwrap_err();
+        assert!(cut.reason.contains("--limit"), "{cut}");
+        let own =
+            r#"{"create_revision":2,"key":"YWJj","mod_revision":2,"value":"ZGVm","version":1}"#;
+        assert_eq!(read(own), ("YWJj=ZGVm".into(), true));
+        assert_eq!(read(&format!(r#"{{"entries":[{own}]}}"#)), ("YWJj=ZGVm".into(), false));
+        assert_eq!(read(r#"{"key":"k","value":"v","lease":"07"}"#), ("k=v".into(), true));
+    }
+
+    #[test]
+    fn a_bad_json_line_is_named_with_line_and_reason() {
+        for (text, line, reason) in [
+            ("{\"key\":\"a\",\"value\":\"b\"}\n{\"key\":\"a\"", 2, "EOF"),
+            ("nonsense\n", 1, "at column"),
+            ("{\"key\":\"a\"}\n", 1, "exactly one of value"),
+            ("{\"key\":\"a\",\"key_base64\":\"AA==\",\"value\":1}\n", 1, "exactly one of key"),
+            ("{\"key\":\"a\",\"value_base64\":\"A\"}\n", 1, "not padded base64"),
+            ("{\"key\":\"a\",\"vaule\":1}\n", 1, "vaule"),
+            ("{\"key\":\"\",\"value\":1}\n", 1, "key is empty"),
+        ] {
+            let error = json_lines(text.as_bytes(), Repeats::Overwrite)
+                .find_map(Result::err)
+                .expect("one line is bad");
+            assert_eq!(error.line, line, "{error}");
+            assert!(error.reason.contains(reason), "{error}");
+        }
+    }
+}
