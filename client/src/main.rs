@@ -6,6 +6,7 @@ const _: () = assert!(
 );
 
 /// The client allocates and frees frames, requests and answers by the thousand.
+#[cfg(feature = "jemalloc")]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 

@@ -27,8 +27,21 @@ mod sync {
 
 pub use program::{command_line, main};
 
-/// The allocator for a program that calls [`main`], to be declared as its `#[global_allocator]`.
+/// The allocator for a program that calls [`main`], to be declared as its `#[global_allocator]`. It is jemalloc with the
+/// feature `jemalloc`, which production should turn on, and otherwise the system's.
 ///
 /// Memory is often freed by a different thread from the one that allocated it: one thread decodes a request, another
 /// executes it, a third drops it. With glibc's allocator that takes a twelfth of a loaded node's time.
-pub use tikv_jemallocator::Jemalloc as Allocator;
+#[doc(inline)]
+pub use allocator::Allocator;
+
+mod allocator {
+    #[cfg(not(feature = "jemalloc"))]
+    pub use std::alloc::System as Allocator;
+    #[cfg(feature = "jemalloc")]
+    pub use tikv_jemallocator::Jemalloc as Allocator;
+}
+
+#[cfg(test)]
+#[global_allocator]
+static ALLOCATOR: Allocator = Allocator;

@@ -10,3 +10,6 @@ mod storage_cuts;
 mod storage_journal;
 mod storage_rocks;
 mod support;
+
+#[global_allocator]
+static ALLOCATOR: conclave_node::Allocator = conclave_node::Allocator;

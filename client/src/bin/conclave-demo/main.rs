@@ -31,6 +31,7 @@ const _: () = assert!(
 );
 
 /// The story measures writes per second, so its clients allocate as those of `conclave` do.
+#[cfg(feature = "jemalloc")]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 

@@ -27,6 +27,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 /// With the system's allocator a quarter of a simulation's time goes into short-lived allocations.
+#[cfg(feature = "jemalloc")]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
