@@ -16,8 +16,10 @@ BIN := $(TARGET)/release
 PRODUCTION := $(TARGET)/production
 CARGO := cargo
 SHIPPED := conclave conclave-node conclave-demo conclave-traitor
-# Builds RocksDB unless it is built, and tells the cargo commands of this recipe where it is.
-ROCKSDB := ROCKSDB_LIB_DIR=$$(.ci/rocksdb); export ROCKSDB_LIB_DIR ROCKSDB_STATIC=1
+# These provide RocksDB, and tell the cargo commands of a recipe where it is.
+ROCKSDB := rocksdb=$$(.ci/rocksdb); eval "$$rocksdb"
+SHIPPED_ROCKSDB := rocksdb=$$(.ci/rocksdb shipped); eval "$$rocksdb"
+AS_SHIPPED := --profile production --locked --workspace --features jemalloc
 # Options for `conclave demo`, as in `make demo DEMO=--fast`.
 DEMO ?=
 # How long `make fuzz` runs, and its options, as in `make fuzz FOR=10m FUZZ='--only receipt'`.
@@ -49,30 +51,39 @@ PROGRAMS ?=
 IMAGE ?= localhost/conclave
 ENGINE ?=
 
-.PHONY: help build production test test-long advisories test-containers conformance demo screenshots docs bench compare protocols slow-links fuzz sim models siege dist image tools
+.PHONY: help build build-all production test check test-long advisories test-containers conformance demo screenshots docs bench compare protocols slow-links fuzz sim models siege dist image tools
 
 ## help: this list
 help:
 	echo "Usage: make TARGET"
 	sed -n 's/^## \([a-z-]*\): \(.*\)/  \1\t\2/p' $(MAKEFILE_LIST) | expand -t 19
 
-## build: all programs, in target/release
+## build: the programs and the demonstration, in target/release
 build:
 	.ci/tools build
 	$(ROCKSDB)
-	$(CARGO) build --release --locked --workspace
+	$(CARGO) build --release --locked --workspace $(addprefix --bin ,$(SHIPPED))
 	echo "built $(BIN)/conclave-node and $(BIN)/conclave"
+
+## build-all: also the programs of tests and benchmarks, such as conclave-siege
+build-all: build
+	$(ROCKSDB)
+	$(CARGO) build --release --locked --workspace
 
 ## production: the programs that are measured and shipped, fully optimized, in target/production
 production:
 	.ci/tools build
-	$(ROCKSDB)
-	$(CARGO) build --profile production --locked --workspace $(addprefix --bin ,$(SHIPPED) conclave-compare)
+	$(SHIPPED_ROCKSDB)
+	$(CARGO) build $(AS_SHIPPED) $(addprefix --bin ,$(SHIPPED) conclave-compare)
 	echo "built $(PRODUCTION)/conclave-node and $(PRODUCTION)/conclave"
 
-## test: what CI runs: format, build, lints, tests, documentation, licences
+## test: unit and integration tests, and real clusters of PBFT, Tendermint and Raft; needs only the build's tools
 test:
-	.ci/gate
+	.ci/gate test
+
+## check: the rest of CI: format, lints, the other tests of real clusters, the simulator, documentation, licences
+check:
+	.ci/gate check
 
 ## test-long: the suites that take too long for CI: more sieges, seeds and planted mistakes, compatibility, the packages
 test-long:
@@ -88,14 +99,11 @@ test-containers: $(if $(PROGRAMS),,build)
 	exec tests/containers/run "$(or $(PROGRAMS),$(BIN))" $(SUITES)
 
 ## conformance: etcd's clients and test suites, Kubernetes, Patroni and schemathesis against the gateway
-conformance: $(if $(PROGRAMS),,build)
+conformance: $(if $(PROGRAMS),,build-all)
 	exec tests/conformance/run --programs "$(or $(PROGRAMS),$(BIN))" --protocols "$(PROTOCOLS)" $(SUITES)
 
 ## demo: four organizations, one story: faults, recovery and proofs, in about a minute
-demo:
-	.ci/tools build
-	$(ROCKSDB)
-	$(CARGO) build --release --locked --workspace $(addprefix --bin ,$(SHIPPED))
+demo: build
 	exec "$(BIN)/conclave" demo $(DEMO)
 
 ## screenshots: pictures of every screen of the console from real clusters, in target/screenshots
@@ -114,14 +122,14 @@ docs:
 ## bench: micro-benchmarks (criterion); for a cluster's throughput see `conclave bench`
 bench:
 	.ci/tools build
-	$(ROCKSDB)
+	$(SHIPPED_ROCKSDB)
 	$(CARGO) bench --profile production --locked -p conclave-benches -- $(BENCH)
 
 ## compare: Conclave beside etcd and CometBFT, if they are installed: tables and three plots
 ifeq ($(strip $(COMPARE)),)
 compare: production
-	$(ROCKSDB)
-	$(CARGO) build --profile production --locked --workspace --bin conclave-bank-node
+	$(SHIPPED_ROCKSDB)
+	$(CARGO) build $(AS_SHIPPED) --bin conclave-bank-node
 	exec .ci/tools run "$(PRODUCTION)/conclave-compare" --out "$(TARGET)/compare" $(MEASURE)
 else
 compare: protocols
@@ -144,7 +152,7 @@ fuzz:
 
 ## sim: attacks a simulated cluster for ten minutes: liars, lost power, split networks
 sim:
-	$(CARGO) build --release --locked --workspace --bin conclave-sim --features conclave-sim/simulation
+	$(CARGO) build --release --locked --workspace --bin conclave-sim --features conclave-sim/simulation,conclave-sim/jemalloc
 	exec "$(BIN)/conclave-sim" $(SIM)
 
 ## models: checks a model of Tendermint's rules exhaustively, with spin
@@ -152,10 +160,7 @@ models:
 	exec consensus/models/check
 
 ## siege: attacks a real cluster of this machine: kills, partitions, full disks, floods, liars
-siege:
-	.ci/tools build
-	$(ROCKSDB)
-	$(CARGO) build --release --locked --workspace
+siege: build-all
 	exec "$(BIN)/conclave-siege" $(SIEGE)
 
 ## dist: a Debian package, an archive for other systems, and their checksums, in target/dist
@@ -167,6 +172,6 @@ dist: $(if $(PROGRAMS),,production)
 image: $(if $(PROGRAMS),,production)
 	node/packaging/image "$(or $(PROGRAMS),$(PRODUCTION))" "$(IMAGE)" $(ENGINE)
 
-## tools: checks for what the build needs, and installs what it may
+## tools: installs what `make check` needs, and names all that it cannot install
 tools:
-	.ci/tools test
+	.ci/tools check
