@@ -283,7 +283,6 @@ impl Notes {
 
 #[cfg(test)]
 mod tests {
-    use super::super::record::Record;
     use super::*;
 
     #[test]

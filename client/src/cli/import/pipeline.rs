@@ -634,7 +634,9 @@ mod tests {
     fn the_progress_tells_nothing_of_a_sealed_value() {
         let after = |value: &[u8], is_sealed| {
             let record = Record { line: 1, key: b"deals/7".to_vec(), value: value.to_vec() };
-            Progress::start().after_found(&ParsedRecord { is_sealed, ..ParsedRecord::new(record) })
+            let mut found = ParsedRecord::new(record);
+            found.is_sealed = is_sealed;
+            Progress::start().after_found(&found)
         };
         assert_eq!(after(b"410", true), after(b"390", true));
         assert_ne!(after(b"410", false), after(b"390", false));
@@ -651,7 +653,8 @@ mod tests {
             let mut pipeline =
                 Pipeline::new(submit, b"progress".to_vec(), SHAPE, None, Progress::start());
             for (index, record) in records(0..3).into_iter().enumerate() {
-                let found = ParsedRecord { is_data: index != 1, ..ParsedRecord::new(record) };
+                let mut found = ParsedRecord::new(record);
+                found.is_data = index != 1;
                 pipeline.take(found).await.unwrap();
             }
             pipeline.flush().await.unwrap();
