@@ -15,7 +15,9 @@ mod rows;
 mod sample;
 mod syntax;
 
+#[doc(hidden)]
 pub use decode::{decode, parse_encoding};
+#[doc(hidden)]
 pub use dialect::parse_separator;
 pub use record::{ParsedRecord, RECORD_BYTES_MAX, Record, RecordError};
 pub use records::{

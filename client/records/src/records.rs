@@ -109,6 +109,7 @@ pub fn open(
 
 /// As [`open`], with the further options of the command line. JSON objects that are stored whole are like rows of CSV: a
 /// repeated key is refused by default.
+#[doc(hidden)]
 pub fn open_with(
     input: impl Read + 'static,
     options: Options<'_>,

@@ -9,6 +9,13 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use syn::{Attribute, Fields, Item, Meta, Visibility};
 
+// These released paths are re-exports from another crate, which `cargo-semver-checks` cannot follow.
+#[expect(unused_imports, reason = "they only have to compile")]
+use conclave_client::cli::import::records::{
+    KEYS_MAX, Layout, Options, RECORD_BYTES_MAX, Record, RecordError, Records, Repeats, csv,
+    json_lines, open,
+};
+
 const RELEASED: &str = include_str!("../../released/exhaustive.txt");
 
 /// The code that users' programs may depend on.
