@@ -10,7 +10,8 @@ SHELL := /bin/bash
 .DEFAULT_GOAL := help
 MAKEFLAGS += --no-print-directory
 
-TARGET := $(abspath $(or $(CARGO_TARGET_DIR),target))
+# `abspath` would split a path at its spaces.
+TARGET := $(if $(filter /%,$(firstword $(CARGO_TARGET_DIR))),,$(CURDIR)/)$(or $(CARGO_TARGET_DIR),target)
 export CARGO_TARGET_DIR := $(TARGET)
 BIN := $(TARGET)/release
 PRODUCTION := $(TARGET)/production
@@ -92,7 +93,7 @@ test-long:
 ## advisories: checks the dependencies for known vulnerabilities; needs the network
 advisories:
 	.ci/tools advisories
-	.ci/tools cargo deny --locked check advisories
+	.ci/tools cargo deny --locked --features conclave-node/jemalloc check advisories
 
 ## test-containers: the image, the Compose file under podman, and the chart against a kube-apiserver
 test-containers: $(if $(PROGRAMS),,build)
