@@ -220,6 +220,19 @@ fn fail_if_any(rule: &str, violations: &str) {
 }
 
 #[test]
+fn production_optimizes_the_shipped_crates_that_the_everyday_build_does_not() {
+    let manifest = fs::read_to_string(root().join("Cargo.toml")).unwrap();
+    let first_group = |profile: &str, level: &str| -> Vec<&str> {
+        let (_, table) = manifest.split_once(&format!("[profile.{profile}.package]\n")).unwrap();
+        let lines = table.lines().skip_while(|line| line.starts_with('#'));
+        lines.map_while(|line| line.strip_suffix(level)).collect()
+    };
+    let unoptimized = first_group("release", ".opt-level = 0");
+    assert!(unoptimized.contains(&"conclave-client"), "{unoptimized:?}");
+    assert_eq!(first_group("production", ".opt-level = 3"), unoptimized);
+}
+
+#[test]
 fn the_engines_are_called_by_name_only_where_one_is_chosen() {
     let mut found = String::new();
     for source in sources() {
