@@ -6,18 +6,22 @@ use conclave_client::cli::for_demo::{Keys, Loops, Process, Testnet, find_program
 use conclave_client::cli::output::Failure;
 use conclave_config::ExitCode;
 use conclave_config::home::client_config::ClientHome;
+use futures_util::future::try_join_all;
 use std::fs::{File, read_to_string};
 use std::net::SocketAddr;
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 use super::figures::Sample;
+use super::grpc::Error;
+use super::open_loop::{self, STEADY_RATE};
 use super::plan::{Case, Load, Sizes};
 use super::program::output_of;
 use super::relay::Relays;
-use super::{POLL_INTERVAL, calls, coordination, etcd};
+use super::{POLL_INTERVAL, calls, closed_loops, coordination, etcd};
 
 /// The programs that are measured.
 pub(super) struct Programs {
@@ -53,8 +57,9 @@ impl Programs {
     /// Starts a testnet, and waits until it is ready for a load.
     pub(super) async fn start(&self, case: &Case, directory: TempDir) -> Result<Cluster, Failure> {
         let protocol = case.system.protocol().unwrap_or_default();
-        let node =
-            if case.load.calls_the_bank() { &find("conclave-bank-node")? } else { &self.node };
+        // The baseline has no program with the native bank, and modules need none.
+        let is_native = case.load.calls_the_bank() && !case.baseline;
+        let node = if is_native { &find("conclave-bank-node")? } else { &self.node };
         let mut testnet = Testnet::make(node, directory, protocol, case.replicas)?;
         let relays = Relays::new(case.distant)?;
         if case.distant {
@@ -99,22 +104,22 @@ impl Cluster {
             Load::Requests if self.is_baseline && loops.keys == Keys::default() => {
                 self.bench(loops).await
             }
-            Load::Requests | Load::Flood => Sample::of_testnet(&self.testnet.measure(loops).await?),
+            Load::Steady => self.put_at_rate(STEADY_RATE, 0..=0, loops).await,
+            Load::Commands => self.commands(loops).await.map_err(load_failed),
+            Load::Requests | Load::Flood | Load::Unequal => {
+                Sample::of_testnet(&self.testnet.measure(loops).await?)
+            }
             Load::Gateway => {
                 let (_gateway, address) = self.start_gateway().await?;
                 etcd::load(address, loops).await.map_err(|error| gateway_failed(&error.to_string()))
             }
             Load::Calls | Load::Module => {
-                let sample = calls::by_library(&self.testnet.connect(false)?, loops).await;
-                sample.map_err(|error| Failure::new(ExitCode::Error, error.to_string()))
+                calls::by_library(&self.connect(0)?, loops).await.map_err(load_failed)
             }
             Load::Endless | Load::Payrolls => {
-                let writer = Client::connect_without_receipts(ClientHome::load(
-                    self.testnet.home().with_file_name("client1"),
-                )?)?;
-                let sample =
-                    calls::puts_beside(&writer, &self.testnet.connect(false)?, loops).await;
-                sample.map_err(|error| Failure::new(ExitCode::Error, error.to_string()))
+                calls::puts_beside(&self.connect(1)?, &self.connect(0)?, loops)
+                    .await
+                    .map_err(load_failed)
             }
             Load::Json => {
                 let (_gateway, address) = self.start_gateway().await?;
@@ -126,6 +131,42 @@ impl Cluster {
             Load::Leases => run()?.leases(sizes).await,
             Load::Handovers => run()?.handovers().await,
         }
+    }
+
+    /// Makes so many puts a second, for which these clients of the testnet take turns.
+    pub(super) async fn put_at_rate(
+        &self,
+        rate: u32,
+        clients: RangeInclusive<u32>,
+        loops: &Loops,
+    ) -> Result<Sample, Failure> {
+        let clients = clients.map(|id| self.connect(id)).collect::<Result<Vec<_>, _>>()?;
+        let put = async |number: usize| {
+            let client = &clients[number % clients.len()];
+            let key = [client.prefix(), format!("steady/{number}").as_bytes()].concat();
+            Ok(client.put(&key, &vec![0; loops.size]).await.map(drop)?)
+        };
+        // The first put of each opens its session.
+        try_join_all((0..clients.len()).map(&put)).await.map_err(load_failed)?;
+        open_loop::run(rate, loops, put).await.map_err(load_failed)
+    }
+
+    fn connect(&self, client: u32) -> Result<Client, Failure> {
+        let home = ClientHome::load(self.testnet.home().with_file_name(format!("client{client}")))?;
+        Ok(Client::connect_without_receipts(home)?.with_timeout(Testnet::TIMEOUT))
+    }
+
+    /// Runs `conclave put` or `conclave get`, one after the other.
+    async fn commands(&self, loops: &Loops) -> Result<Sample, Error> {
+        let run = |arguments: &[&str]| {
+            output_of(
+                Command::new(&self.client).arg("--home").arg(self.testnet.home()).args(arguments),
+            )
+        };
+        let put = ["put", "bench/key", &"v".repeat(loops.size)];
+        run(&put)?;
+        let arguments = if loops.reads { &["get", "bench/key"][..] } else { &put };
+        closed_loops::run(vec![async || Ok(run(arguments).map(drop)?)], loops).await
     }
 
     /// Runs the build's own `conclave bench`, since its client is a part of its speed.
@@ -220,6 +261,10 @@ fn find(name: &str) -> Result<PathBuf, Failure> {
 
 fn read(path: &Path) -> Result<String, Failure> {
     read_to_string(path).map_err(|error| Failure::file("read", path, &error))
+}
+
+fn load_failed(why: impl std::fmt::Display) -> Failure {
+    Failure::new(ExitCode::Error, format!("{why}"))
 }
 
 fn gateway_failed(why: &str) -> Failure {

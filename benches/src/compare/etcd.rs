@@ -23,6 +23,7 @@ use super::POLL_INTERVAL;
 use super::closed_loops;
 use super::figures::Sample;
 use super::grpc::{Connection, Error};
+use super::open_loop;
 use super::plan::Case;
 use super::program::Installed;
 use super::relay::Relays;
@@ -111,6 +112,17 @@ impl Cluster {
     pub(super) async fn load(&self, loops: &Loops) -> Result<Sample, Failure> {
         let leader = self.leader().await.map_err(failed)?;
         load(leader, loops).await.map_err(failed)
+    }
+
+    /// Makes so many puts a second, on a connection of their own.
+    pub(super) async fn put_at_rate(&self, rate: u32, loops: &Loops) -> Result<Sample, Failure> {
+        let leader = self.leader().await.map_err(failed)?;
+        let connection = Connection::open(leader).await.map_err(failed)?;
+        let put = async |number| {
+            let put = Transaction::put(format!("steady/{number}"), vec![0; loops.size]);
+            timeout(PATIENCE, write(&connection, puts(put))).await?
+        };
+        open_loop::run(rate, loops, put).await.map_err(failed)
     }
 
     /// Waits until a node leads, and returns its address for clients.

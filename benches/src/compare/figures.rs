@@ -28,6 +28,8 @@ pub(super) struct Sample {
     pub(super) mean_bundle: Option<f64>,
     /// From the start of a put until a watcher has its event.
     pub(super) event_p99_ms: Option<f64>,
+    /// Of the occasional writers beside this load.
+    pub(super) others_p50_ms: Option<f64>,
     /// Seconds of CPU time in each second, of all replicas together.
     pub(super) replicas_cores: Option<f64>,
     /// The same of the client.

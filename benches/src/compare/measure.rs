@@ -5,6 +5,7 @@ use conclave_client::cli::output::Failure;
 use std::time::Duration;
 
 use super::figures::{Growth, Sample};
+use super::open_loop::{OCCASIONAL_WRITERS, STEADY_RATE};
 use super::plan::{Case, Load, Plan, System};
 use super::usage::{Readings, peak_memory};
 use super::{comet, conclave, etcd};
@@ -74,16 +75,36 @@ impl Cluster {
     }
 
     async fn load(&self, load: Load, loops: &Loops, plan: &Plan) -> Result<Sample, Failure> {
-        let run = async {
+        let main = async {
             match self {
                 Self::Conclave(it) => it.load(load, loops, plan.sizes).await,
+                Self::Etcd(it) if load == Load::Steady => it.put_at_rate(STEADY_RATE, loops).await,
                 Self::Etcd(it) => it.load(loops).await,
                 Self::Comet(it) => it.load(load, loops).await,
             }
+        };
+        let run = async {
+            let (sample, others) = tokio::try_join!(main, self.occasional_writers(load, loops))?;
+            Ok::<_, Failure>(Sample { others_p50_ms: others.map(|it| it.p50_ms), ..sample })
         };
         let (sample, readings) = Readings::during(&self.processes(), run).await;
         let sample = sample?;
         let usage = readings.usage(loops.duration, sample.ops_per_second);
         Ok(Sample { usage: usage.filter(|_| load == Load::Requests), ..sample })
+    }
+
+    /// Runs the occasional writers, if this load has any.
+    async fn occasional_writers(
+        &self,
+        load: Load,
+        loops: &Loops,
+    ) -> Result<Option<Sample>, Failure> {
+        let count = OCCASIONAL_WRITERS;
+        match self {
+            _ if load != Load::Unequal => Ok(None),
+            Self::Conclave(it) => it.put_at_rate(count, 1..=count, loops).await.map(Some),
+            Self::Etcd(it) => it.put_at_rate(count, loops).await.map(Some),
+            Self::Comet(_) => Ok(None),
+        }
     }
 }

@@ -16,6 +16,7 @@ mod figures;
 mod grpc;
 mod http;
 mod measure;
+mod open_loop;
 mod plan;
 mod plots;
 mod program;

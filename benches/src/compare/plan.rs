@@ -38,6 +38,12 @@ pub(super) enum Part {
     Cometbft,
     /// All systems, with 25 ms between any two hosts
     Distant,
+    /// 256 clients of one key beside three keys that write once a second, near and distant
+    Unequal,
+    /// The latency of puts that arrive at a fixed rate, between distant hosts
+    Steady,
+    /// One `conclave put` and one `conclave get`, between distant hosts
+    Commands,
     /// Raft against PBFT
     Price,
     /// CPU time on each of 31 replicas against each of 4
@@ -124,6 +130,11 @@ impl System {
         }
     }
 
+    /// The same between distant hosts.
+    fn far_away(self, clients: u32) -> Case {
+        Case { distant: true, ..self.with(clients) }
+    }
+
     /// Closed loops of large transactions.
     pub(super) fn in_bulk(self) -> Case {
         Case { puts: 100, ..self.with(16) }
@@ -181,6 +192,12 @@ pub(super) enum Load {
     Endless,
     /// Puts, while another organization has the native bank pay its largest payrolls.
     Payrolls,
+    /// Puts, while other clients write now and then.
+    Unequal,
+    /// Puts at a fixed rate.
+    Steady,
+    /// Puts or reads, each by a process of its own.
+    Commands,
 }
 
 impl Load {
@@ -271,6 +288,10 @@ pub(super) enum Metric {
     EventLatency,
     /// Of one case: the CPU time of replicas and client together, and that of one core.
     Cores,
+    /// The p50 of the first case's occasional writers, and that of the second case.
+    OthersLatency,
+    /// Of one case: its p50, and the time from one distant host to another.
+    Delays,
 }
 
 /// A row of the table: the ratio of a metric in the first case to that in the second.
@@ -285,12 +306,17 @@ pub(super) struct Row {
 impl Row {
     /// The rows that compare its first case with the same case of the baseline.
     fn against_baseline(self) -> Vec<Self> {
-        use Part::{Identities, OneClient, Puts, Raft, Transactions};
-        let Self { part, title, metric, cases: [case, _] } = self;
+        use Part::{Distant, Endless, Identities, OneClient, Puts, Raft, Transactions};
+        let Self { part, title, metric, cases: [case, other] } = self;
         let row = |title, metric| Self { part, title, metric, cases: [case, case.of_baseline()] };
         let mut rows = Vec::new();
-        if [Puts, Identities, Transactions, OneClient, Raft].contains(&part) {
-            rows.push(row(title.replace("/ etcd", "/ baseline"), metric));
+        // Distant PBFT has rows beside two systems.
+        let is_repeated = case.system == System::Pbft && other.system == System::Comet;
+        if [Puts, Identities, Transactions, OneClient, Raft, Distant, Endless].contains(&part)
+            && !is_repeated
+            && let Some((first, _)) = title.rsplit_once(" / ")
+        {
+            rows.push(row(format!("{first} / baseline"), metric));
         }
         if part == Transactions {
             let title = "bytes that a replica writes for a put of such a transaction / baseline";
@@ -347,6 +373,9 @@ impl Part {
             Self::Distant => [[Pbft, Comet], [Tendermint, Comet], [Pbft, Etcd], [Raft, Etcd]]
                 .map(|systems| self.pair(systems, true))
                 .concat(),
+            Self::Unequal | Self::Steady | Self::Commands => {
+                [Pbft, Tendermint, Raft, Etcd].map(|system| self.rows_of(system)).concat()
+            }
             Self::Price => throughput(
                 "the price: Raft / PBFT at 256 clients",
                 [Raft.with(256), Pbft.with(256)],
@@ -398,6 +427,36 @@ impl Part {
                 [Case { load: Load::Handovers, ..Pbft.with(2) }, Pbft.with(1)],
             ),
             Self::LatencyPlot | Self::GrowthPlot | Self::ReplicasPlot => Vec::new(),
+        }
+    }
+
+    /// The rows in which a system is compared with itself.
+    fn rows_of(self, system: System) -> Vec<Row> {
+        let row = |title: &str, metric, cases: [Case; 2]| {
+            let place = if cases[0].distant { "distant " } else { "" };
+            Row { part: self, title: format!("{place}{}, {title}", system.name()), metric, cases }
+        };
+        let in_delays = |what: &str, load, reads| {
+            let case = Case { load, reads, ..system.far_away(1) };
+            row(&format!("{what}, p50 / one message"), Metric::Delays, [case; 2])
+        };
+        let unequal = |case| Case { load: Load::Unequal, ..case };
+        let busy = |alone| {
+            let title = "256 clients beside occasional writers / alone";
+            row(title, Metric::Throughput, [unequal(alone), alone])
+        };
+        if self == Self::Unequal {
+            let cases = [unequal(system.far_away(256)), system.far_away(1)];
+            let others = row("those writers, p50 / alone", Metric::OthersLatency, cases);
+            vec![busy(system.with(256)), busy(system.far_away(256)), others]
+        } else if self == Self::Steady {
+            vec![in_delays("steady arrivals", Load::Steady, false)]
+        } else if system == System::Etcd {
+            // TCP ends at the relays, so its handshake would cost nothing.
+            Vec::new()
+        } else {
+            let put = in_delays("`conclave put`", Load::Commands, false);
+            vec![put, in_delays("`conclave get`", Load::Commands, true)]
         }
     }
 

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::comet::FLOOD_AHEAD;
 use super::figures::{Figures, Growth, Run, Sample};
+use super::open_loop::{OCCASIONAL_WRITERS, STEADY_RATE};
 use super::plan::{Case, LEASE_TTL, Metric, Part, Row, Sizes, VALUE_BYTES};
 use super::relay::DELAY;
 use super::usage::Usage;
@@ -35,12 +36,18 @@ impl Line {
             Metric::WrittenBytes => Some(run.sample.usage?.written_bytes),
             Metric::EventLatency => [run.sample.event_p99_ms, Some(run.sample.p99_ms)][side],
             Metric::Cores => [run.sample.cores(), Some(1.0)][side],
+            Metric::OthersLatency => [run.sample.others_p50_ms, Some(run.sample.p50_ms)][side],
+            Metric::Delays => Some([run.sample.p50_ms, DELAY.as_secs_f64() * 1e3][side]),
         };
         let unit = match metric {
             Metric::Throughput if cases[0].reads => "reads/s",
             Metric::Throughput if cases[0].load.calls_the_bank() => "calls/s",
             Metric::Throughput => "puts/s",
-            Metric::Latency | Metric::TailLatency | Metric::EventLatency => "ms",
+            Metric::Latency
+            | Metric::TailLatency
+            | Metric::EventLatency
+            | Metric::OthersLatency
+            | Metric::Delays => "ms",
             Metric::Cores => "cores",
             Metric::WrittenBytes => "bytes",
             Metric::CpuOfEachReplica => "µs",
@@ -187,7 +194,15 @@ fn conditions(figures: &Figures) -> Vec<String> {
             thousands(FLOOD_AHEAD)
         ));
     }
-    if plan.has(Part::Distant) {
+    if plan.has(Part::Unequal) {
+        sentences.push(format!(
+            "The {OCCASIONAL_WRITERS} occasional writers each put once a second, with a signing key of their own."
+        ));
+    }
+    if plan.has(Part::Steady) {
+        sentences.push(format!("Steady arrivals were {STEADY_RATE} puts a second."));
+    }
+    if plan.cases().iter().any(|case| case.distant) {
         sentences.push(format!(
             "Distant hosts, the clients' too, were {} ms apart each way, so latency also limits the rate of their closed loops.",
             DELAY.as_millis()

@@ -70,7 +70,7 @@ impl Testnet {
         replicas: usize,
     ) -> Result<Self, Failure> {
         let shape =
-            Shape { name: "comparison", protocol, replicas, clients: 2, ..Shape::default() };
+            Shape { name: "comparison", protocol, replicas, clients: 4, ..Shape::default() };
         let cluster = Cluster::make(node, directory.path(), &shape)?;
         let metrics = cluster.nodes.iter().map(|node| http_address(&node.home));
         Ok(Self { metrics: metrics.collect::<Result<_, _>>()?, cluster, _directory: directory })
