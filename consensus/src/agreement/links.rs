@@ -11,4 +11,15 @@ pub trait Links {
 
     /// Whether that connection has taken this payload, and the peer has not acknowledged it yet.
     fn is_in_flight(&self, peer: ReplicaId, payload: &Payload) -> bool;
+
+    /// While a [bulky](super::engine::Engine::bulky) message of this peer is partly here: the bytes that have arrived of it, and of
+    /// those directly before it. Otherwise 0.
+    fn arriving_bytes(&self, _peer: ReplicaId) -> u64 {
+        0
+    }
+
+    /// The round-trip time to this peer, which a liar can make as long as it likes; 0 if it is not known.
+    fn round_trip_ms(&self, _peer: ReplicaId) -> u64 {
+        0
+    }
 }

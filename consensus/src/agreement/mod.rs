@@ -3,7 +3,8 @@
 //! [`engine`] defines the interface between an agreement protocol and everything else. [`replica`] runs an engine and holds back
 //! each effect until the records that it depends on are durable. The engines are [`pbft`] and [`tendermint`], which share
 //! [`byzantine`], and [`raft`]. All engines take their requests from [`requests`], and learn of their connections through
-//! [`links`]. `checkpoint_lag` slows them down when checkpoints fall behind, and `marks` decides when they ask for one.
+//! [`links`], and `downlink` tells them a slow transfer from silence.
+//! `checkpoint_lag` slows them down when checkpoints fall behind, and `marks` decides when they ask for one.
 //! [`installation`] decides when an engine that is far behind asks for a state. [`statements`] are what replicas sign, and
 //! [`evidence`] proves that a replica signed one that no correct replica signs. [`journaled`] reads what the journals of stopped
 //! replicas hold beyond a ledger. `verifier` checks the signatures of clients.
@@ -11,6 +12,7 @@
 pub mod byzantine;
 mod checked_bundles;
 mod checkpoint_lag;
+mod downlink;
 pub mod engine;
 pub mod evidence;
 pub mod installation;

@@ -15,8 +15,8 @@
 //! Small and large requests wait in separate queues (module `taking`), and those of a client that is gone are dropped (`abandoning`).
 //!
 //! Serving clients in turn is fair only while all lanes are full. One client that fills every batch still makes the
-//! others wait, and clients that wait for answers send fewer requests meanwhile. So while several clients are active,
-//! each may have only about as many requests proposed and undecided as the others usually have (module `share`).
+//! others wait, and clients that wait for answers send fewer requests meanwhile. So while batches are late (module
+//! `flights`), a busy client may have only a share of its requests proposed and undecided (`share`).
 
 use crate::common::message::{RequestKey, SignedRequest};
 use crate::common::quorum::Quorums;
@@ -29,6 +29,7 @@ use std::sync::Arc;
 
 mod abandoning;
 mod decided;
+mod flights;
 mod forwarding;
 mod lane;
 mod pace;
@@ -39,6 +40,7 @@ mod taking;
 mod turns;
 
 use decided::Decided;
+use flights::Flights;
 use lane::{Key, Lane, Pending};
 use restriction::Restriction;
 use share::{Account, Route, SHARE_MIN, Shares};
@@ -99,6 +101,7 @@ pub struct RequestQueue {
     usage: BTreeMap<Origin, Usage>,
     arrivals: u64,
     unproposed: usize,
+    flights: Flights,
     shares: Shares,
     /// Shares are not enforced while the ledger lags behind.
     shares_suspended: bool,
@@ -153,12 +156,8 @@ impl RequestQueue {
         self.share_floor = if sizes.is_large() { SHARE_MIN * sizes.n() } else { 0 };
     }
 
-    fn share(&self, account: &Account) -> usize {
-        if self.shares_suspended {
-            usize::MAX
-        } else {
-            self.shares.of(account).max(self.share_floor)
-        }
+    fn share(&self) -> usize {
+        if self.shares_suspended { usize::MAX } else { self.shares.share.max(self.share_floor) }
     }
 
     /// How many requests may be proposed: those within their clients' shares.
@@ -169,9 +168,9 @@ impl RequestQueue {
             let lane = self.lanes.get(client)?;
             let proposed = lane.proposed[*route as usize];
             let waiting = lane.pending_by(*route) - proposed;
-            Some(waiting.saturating_sub(self.share(account).saturating_sub(proposed)))
+            Some(waiting.saturating_sub(self.share().saturating_sub(proposed)))
         };
-        self.unproposed - self.shares.heavy().filter_map(beyond).sum::<usize>()
+        self.unproposed - self.shares.heavy.iter().filter_map(beyond).sum::<usize>()
     }
 
     /// Takes in a request to which the ledger had no answer when it had executed this height.
@@ -255,7 +254,7 @@ impl RequestQueue {
     /// The next batch leaves when it is full or holds as many requests as all of those together; until then it waits
     /// and grows. A batch costs messages, signatures and syncs whatever its size, and under load many small batches
     /// would leave less capacity for requests. With no batch in flight the next one leaves at once, so that a request
-    /// waits at most for what was proposed before it.
+    /// waits at most for what was proposed before it. Between distant hosts, batches also leave by the clock.
     #[must_use]
     pub fn worth_a_batch(
         &self,
@@ -266,14 +265,8 @@ impl RequestQueue {
         proposable > 0 && proposable >= on_their_way.sum::<usize>().min(batch_requests_max as usize)
     }
 
-    /// Samples how many requests each client has pending, which gives its demand. Called when a batch leaves and when
-    /// one was decided.
-    pub fn sample_demand(&mut self) {
-        let pending = self.lanes.iter().flat_map(|(client, lane)| {
-            Route::ALL.map(|route| ((*client, route), lane.pending_by(route)))
-        });
-        self.shares.sample(pending.filter(|(_, pending)| *pending > 0));
-    }
+    /// Does nothing. It was released, and stays for programs outside the workspace.
+    pub fn sample_demand(&mut self) {}
 
     /// Removes a request that was decided in the batch of this height, and those whose answers its client acknowledges
     /// with it. Returns for how long the request was its client's oldest, if it was. Any part of this time beyond
@@ -340,7 +333,7 @@ impl RequestQueue {
     /// Starts over for a new view or term, in which nothing is proposed yet. Only its leader sets `keep_forwarded`: all
     /// others keep only what their own clients sent. Nobody keeps a vote to end leases.
     pub fn restart(&mut self, keep_forwarded: bool) {
-        self.shares = Shares::default();
+        (self.flights, self.shares) = Default::default();
         self.large_first = false;
         // The clients keep their order. Otherwise short epochs would serve only those with the lowest keys.
         let mut clients = self.clients();
@@ -494,5 +487,7 @@ fn release(usage: &mut BTreeMap<Origin, Usage>, lane: &mut Lane, pending: &Pendi
     }
 }
 
+#[cfg(test)]
+mod share_tests;
 #[cfg(test)]
 mod tests;

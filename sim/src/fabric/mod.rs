@@ -307,6 +307,10 @@ pub struct Fabric {
     withheld: BTreeMap<End, Vec<Transmission>>,
     /// The bytes of the large frames that have entered an uplink, without those of state transfer.
     pub large_bytes: u64,
+    /// The number of these frames.
+    pub large_frames: u64,
+    /// The liars that send a frame which never ends, each with its bytes in a millisecond.
+    pub junk: BTreeMap<u16, u64>,
     /// Copies of frames between replicas, if a story delivers them again.
     pub old_frames: OldFrames,
     /// The snapshots that operators have saved.
@@ -363,6 +367,8 @@ impl Fabric {
             down: BTreeSet::new(),
             withheld: BTreeMap::new(),
             large_bytes: 0,
+            large_frames: 0,
+            junk: BTreeMap::new(),
             old_frames: OldFrames::default(),
             trace: Trace::default(),
             checks,

@@ -14,6 +14,19 @@ impl Fabric {
         self.uplinks = Some(Uplinks::new(bytes_per_ms));
     }
 
+    /// Limits only what a replica receives from its peers, or from one of them.
+    pub fn limit_link(&mut self, from: Option<End>, to: End, bytes_per_ms: u64) {
+        let senders = from.map_or(0..End::from(self.n), |from| from..from + 1);
+        self.uplinks.insert(Uplinks::new(bytes_per_ms)).downlink = Some((senders, to));
+    }
+
+    /// See [`Links::arriving_bytes`](conclave_consensus::agreement::links::Links::arriving_bytes).
+    #[must_use]
+    pub fn arriving_bytes(&self, from: u16, to: u16) -> u64 {
+        let real = self.uplinks.as_ref().map_or(0, |it| it.arriving_bytes(from.into(), to.into()));
+        self.junk.get(&from).map_or(real, |rate| rate * self.now / 1000)
+    }
+
     /// Sends a frame from one replica to another.
     pub fn send_peer(&mut self, from: u16, to: u16, bulk: bool, bytes: &Frame) {
         self.transmit_peer((from, to), bulk, bytes, None);
@@ -43,7 +56,7 @@ impl Fabric {
             self.old_frames.keep(from, to, bytes);
         }
         let (channel, bytes) = (Channel::Peer { bulk }, Arc::clone(bytes));
-        self.travel(one, Parcel { to: other, channel, bytes, transmission });
+        self.travel(Parcel { from: one, to: other, channel, bytes, transmission });
     }
 
     /// Delivers the old frames once more, whatever has happened to their senders and links since.
@@ -67,24 +80,27 @@ impl Fabric {
         bytes: Frame,
         transmission: Option<Transmission>,
     ) {
-        let parcel = Parcel { to: to.into(), channel: Channel::Ask, bytes, transmission };
-        self.travel(self.client_end(client), parcel);
+        let (from, to) = (self.client_end(client), to.into());
+        self.travel(Parcel { from, to, channel: Channel::Ask, bytes, transmission });
     }
 
     /// Sends an answer to a client.
     pub fn send_answer(&mut self, from: u16, client: u16, bytes: &Frame) {
         let (to, bytes) = (self.client_end(client), Arc::clone(bytes));
-        self.travel(
-            from.into(),
-            Parcel { to, channel: Channel::Answer, bytes, transmission: None },
-        );
+        self.travel(Parcel {
+            from: from.into(),
+            to,
+            channel: Channel::Answer,
+            bytes,
+            transmission: None,
+        });
     }
 
     /// Handles the end of a packet on this host's uplink.
     pub fn on_packet_sent(&mut self, from: End) {
         let parcel = self.uplinks.as_mut().and_then(|uplinks| uplinks.on_packet_sent(from));
-        if let Some(parcel) = parcel.filter(|it| !self.links.is_cut(from, it.to)) {
-            self.cross(from, parcel);
+        if let Some(parcel) = parcel.filter(|it| !self.links.is_cut(it.from, it.to)) {
+            self.cross(parcel);
         }
         self.send_packet(from);
     }
@@ -126,8 +142,8 @@ impl Fabric {
         self.uplinks.iter_mut().for_each(|it| it.close(|a, b| ends == (a, b) || ends == (b, a)));
     }
 
-    fn travel(&mut self, from: End, parcel: Parcel) {
-        let (to, bytes) = (parcel.to, &parcel.bytes);
+    fn travel(&mut self, parcel: Parcel) {
+        let (from, to, bytes) = (parcel.from, parcel.to, &parcel.bytes);
         self.frames += 1;
         self.trace.fold((from << 8 | to) as u64);
         self.trace.bytes(bytes);
@@ -139,19 +155,21 @@ impl Fabric {
         if cut {
             return;
         }
-        let Some(uplinks) = &self.uplinks else { return self.cross(from, parcel) };
+        let Some(uplinks) = &self.uplinks else { return self.cross(parcel) };
+        let Some(host) = uplinks.host_of(from, to) else { return self.cross(parcel) };
         if self.down.contains(&to) {
             return;
         }
         if bytes.len() > LARGE_BYTES && parcel.channel != (Channel::Peer { bulk: true }) {
-            let is_copy = uplinks.holds(from, &parcel);
+            let is_copy = uplinks.holds(&parcel);
+            self.large_frames += 1;
             self.large_bytes += bytes.len() as u64;
             self.saw(&Fact::SendsLarge { from, to, bytes: bytes.len(), is_copy });
         }
         if let Some(uplinks) = &mut self.uplinks {
-            uplinks.push(from, parcel);
+            uplinks.push(host, parcel);
         }
-        self.send_packet(from);
+        self.send_packet(host);
     }
 
     fn send_packet(&mut self, from: End) {
@@ -161,7 +179,7 @@ impl Fabric {
     }
 
     /// Lets a frame that has left its host cross the link.
-    fn cross(&mut self, from: End, Parcel { to, channel, bytes, mut transmission }: Parcel) {
+    fn cross(&mut self, Parcel { from, to, channel, bytes, mut transmission }: Parcel) {
         let Conditions { delay, loss, duplicates, reordered, late } = self.links.conditions;
         let copies = if duplicates > 0 && self.random.chance(duplicates) { 2 } else { 1 };
         let added =

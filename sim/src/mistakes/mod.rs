@@ -19,6 +19,7 @@ mod seals;
 mod slow_links;
 mod tendermint;
 mod unaided;
+mod unequal;
 mod voters;
 
 use super::application::Workload;
@@ -28,6 +29,7 @@ use super::plan::members::Changes;
 use super::plan::pruning::Pruning;
 use super::plan::short::Length;
 use super::plan::slow_links::SlowLinks;
+use super::plan::unequal::Unequal;
 use super::plan::{Attackers, Options, StoryChoice, protocol_arguments};
 use conclave_config::Protocol;
 use conclave_consensus::agreement::raft::family::Relative;
@@ -61,6 +63,8 @@ pub struct Shape {
     pub application: Option<&'static str>,
     /// Whether hosts have little bandwidth.
     pub slow_links: SlowLinks,
+    /// The situation of a run with unequal clients or members.
+    pub unequal: Option<Unequal>,
     /// Whether its runs are long or short.
     pub length: Length,
     /// How many of four replicas collude against an independent one, in place of all other faults.
@@ -104,6 +108,7 @@ impl Shape {
             coordination: self.coordination,
             application: self.application.and_then(|name| Workload::named(name).ok()),
             slow_links: self.slow_links,
+            unequal: self.unequal,
             length: self.length,
             colluders: self.colluders,
             independent: false,
@@ -115,6 +120,9 @@ impl Shape {
     pub fn arguments(&self) -> String {
         if let Some(colluders) = self.colluders {
             return format!("{} --colluders {colluders}", protocol_arguments(self.protocol));
+        }
+        if self.unequal.is_some() {
+            return protocol_arguments(self.protocol) + &Unequal::arguments(self.unequal);
         }
         let calm = if self.calm { " --calm" } else { "" };
         let hasty = if self.hasty { " --hasty" } else { "" };
@@ -168,6 +176,7 @@ const SEED: Shape = Shape {
     coordination: Coordination::Never,
     application: None,
     slow_links: SlowLinks::Random,
+    unequal: None,
     length: Length::Long,
     colluders: None,
 };
@@ -255,6 +264,7 @@ pub fn all() -> impl Iterator<Item = &'static Mistake> {
         .chain(applications::ALL)
         .chain(modules::ALL)
         .chain(slow_links::ALL)
+        .chain(unequal::ALL)
         .chain(tendermint::ALL)
         .chain(unaided::ALL)
         .chain(seals::ALL)

@@ -4,7 +4,7 @@ use super::disk::LedgerDisk;
 use super::{Ended, Loss, Node, Process, Task};
 use crate::check::Fact;
 use crate::engine::Simulated;
-use crate::fabric::Fabric;
+use crate::fabric::{Event, Fabric, Wake};
 use crate::structure::decode;
 use conclave_consensus::agreement::engine::{Input, To};
 use conclave_consensus::clients::frames::client_wire::NodeFrame;
@@ -36,12 +36,37 @@ impl<E: Simulated> Process<E> {
 }
 
 impl<E: Simulated> Node<E> {
-    /// Lets the executor carry out every task that waits.
+    /// Puts something into the executor's queue.
+    pub(crate) fn task(&mut self, fabric: &mut Fabric, task: Task) {
+        let Some(process) = &mut self.process else { return };
+        process.tasks.push_back(task);
+        self.wake_executor(fabric);
+    }
+
+    /// Schedules the end of the executor's next task, unless that is done.
+    fn wake_executor(&mut self, fabric: &mut Fabric) {
+        let Some(process) = self.process.as_mut().filter(|it| !it.executing) else { return };
+        let cost = match process.tasks.front() {
+            None => return,
+            Some(Task::Ledger(LedgerTask::Commit(it))) if fabric.now < self.execution.until => {
+                self.execution.block + self.execution.request * it.batch.requests.len() as u64
+            }
+            Some(_) => 0,
+        };
+        process.executing = true;
+        let after = cost + fabric.random.below(self.speed.wake + 1);
+        fabric
+            .schedule(after, Event::Node { id: self.id, boot: process.boot, wake: Wake::Execute });
+    }
+
+    /// Lets the executor carry out every task that waits, or only the first while execution takes time.
     pub(crate) fn execute_tasks(&mut self, fabric: &mut Fabric) {
         let Some(process) = &mut self.process else { return };
         process.executing = false;
         let before = process.ledger.executor().height();
-        let tasks: Vec<Task> = process.tasks.drain(..).collect();
+        let count = if fabric.now < self.execution.until { 1 } else { usize::MAX };
+        let tasks: Vec<Task> = process.tasks.drain(..count.min(process.tasks.len())).collect();
+        self.wake_executor(fabric);
         for task in tasks {
             if !self.powered(fabric) {
                 return;

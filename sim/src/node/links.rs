@@ -14,6 +14,7 @@ pub(crate) struct PeerLinks(Vec<PeerLink>);
 #[derive(Default)]
 struct PeerLink {
     in_flight: InFlight,
+    arriving_bytes: u64,
     /// When the last keep-alive came, in microseconds; `None` without a connection.
     heard_at: Option<u64>,
 }
@@ -32,6 +33,7 @@ impl PeerLinks {
         let idle = IDLE_TIMEOUTS * fabric.genesis.limits.view_change_timeout_ms * 1000;
         for (peer, link) in (0..).zip(&mut self.0) {
             let heard_at = fabric.reach_each_other(id, peer).then_some(fabric.now);
+            link.arriving_bytes = heard_at.map_or(0, |_| fabric.arriving_bytes(peer, id));
             link.heard_at = heard_at.or(link.heard_at).filter(|at| fabric.now < at + idle);
         }
     }
@@ -40,6 +42,10 @@ impl PeerLinks {
 impl Links for PeerLinks {
     fn is_connected(&self, peer: ReplicaId) -> bool {
         self.0.get(usize::from(peer.0)).is_some_and(|link| link.heard_at.is_some())
+    }
+
+    fn arriving_bytes(&self, peer: ReplicaId) -> u64 {
+        self.0.get(usize::from(peer.0)).map_or(0, |link| link.arriving_bytes)
     }
 
     fn is_in_flight(&self, peer: ReplicaId, payload: &Payload) -> bool {

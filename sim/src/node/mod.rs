@@ -130,6 +130,17 @@ pub struct Speed {
     pub checkpoint: u64,
 }
 
+/// The time that execution takes in the first part of a run. Microseconds.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ExecutionCost {
+    /// For each request.
+    pub request: u64,
+    /// For each block.
+    pub block: u64,
+    /// When it becomes free.
+    pub until: u64,
+}
+
 /// A running replica.
 pub(super) struct Process<E: Simulated> {
     pub boot: u64,
@@ -190,6 +201,8 @@ pub struct Node<E: Simulated = Pbft> {
     pub skew_ms: i64,
     /// Milliseconds that its monotonic clock counts in a second.
     pub pace: u64,
+    /// The time that its executor needs.
+    pub execution: ExecutionCost,
     /// The process is paused until this time, microseconds.
     pub paused_until: u64,
     /// How fast it is.
@@ -260,6 +273,7 @@ impl<E: Simulated> Node<E> {
             copy: None,
             skew_ms: 0,
             pace: 1000,
+            execution: ExecutionCost::default(),
             paused_until: 0,
             speed,
             retention: None,
@@ -710,18 +724,6 @@ impl<E: Simulated> Node<E> {
             let (id, boot) = (self.id, process.boot);
             let after = fabric.random.below(self.speed.wake + 1);
             fabric.schedule(after, Event::Node { id, boot, wake: Wake::Step });
-        }
-    }
-
-    /// Puts something into the executor's queue.
-    pub(super) fn task(&mut self, fabric: &mut Fabric, task: Task) {
-        let Some(process) = &mut self.process else { return };
-        process.tasks.push_back(task);
-        if !process.executing {
-            process.executing = true;
-            let (id, boot) = (self.id, process.boot);
-            let after = fabric.random.below(self.speed.wake + 1);
-            fabric.schedule(after, Event::Node { id, boot, wake: Wake::Execute });
         }
     }
 

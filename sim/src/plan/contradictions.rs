@@ -23,6 +23,9 @@ impl Options {
         if is_raft && (self.independent || self.colluders.is_some()) {
             return Some("no replica of raft is independent".to_owned());
         }
+        if self.unequal.is_some_and(|it| !it.occurs_with(protocol)) {
+            return Some("this situation of --unequal needs pbft or tendermint".to_owned());
+        }
         if self.independent && self.pruning == Pruning::Always {
             return Some(
                 "independent replicas need their peers' blocks, which --pruning always deletes"

@@ -16,6 +16,7 @@ pub mod rare;
 mod rounds;
 pub mod short;
 pub mod slow_links;
+pub mod unequal;
 
 use self::coordination::{Coordination, CoordinationPlan};
 use self::everyday::Everyday;
@@ -23,6 +24,7 @@ use self::members::{Changes, MemberPlan};
 use self::pruning::Pruning;
 use self::short::Length;
 use self::slow_links::{Bandwidth, SlowLinks};
+use self::unequal::Unequal;
 use super::adversary::{self, Make};
 use super::application::{self, ApplicationRun, Workload};
 use super::check::keeping;
@@ -82,6 +84,8 @@ pub struct Options {
     pub application: Option<Workload>,
     /// Whether hosts have little bandwidth.
     pub slow_links: SlowLinks,
+    /// The situation of a run with unequal clients or members.
+    pub unequal: Option<Unequal>,
     /// Whether runs are long or short.
     pub length: Length,
     /// Whether all replicas are independent, and clients demand the word of one.
@@ -295,6 +299,8 @@ pub struct Plan {
     pub application: Option<ApplicationRun>,
     /// The hosts' bandwidth and the size of large values, if the run has slow links.
     pub bandwidth: Option<Bandwidth>,
+    /// The situation of a run with unequal clients or members.
+    pub unequal: Option<Unequal>,
     /// Whether all replicas are independent.
     pub independent: bool,
     /// The limits in the genesis.
@@ -354,6 +360,9 @@ impl Plan {
     }
 
     fn drawn(seed: u64, given: &Options) -> Self {
+        if let Some(plan) = unequal::draw(seed, given) {
+            return plan;
+        }
         if let Some(options) = slow_links::aim(seed, given) {
             let mut plan = Self::basic(seed, &options);
             slow_links::add(&mut plan);
@@ -466,6 +475,7 @@ impl Plan {
             coordination: None,
             application: None,
             bandwidth: None,
+            unequal: None,
             independent: false,
             limits,
             tick,

@@ -15,6 +15,7 @@ pub(crate) mod slow_links;
 mod slow_primaries;
 mod strikes;
 mod tampering;
+pub(crate) mod unequal;
 mod waiters;
 
 use self::browsing::Visitor;
@@ -32,6 +33,7 @@ use super::fabric::{Conditions, Event, Fabric};
 use super::history::History;
 use super::keys;
 use super::node::{Ended, Loss, Node};
+use super::plan::unequal::Unequal;
 use super::plan::{Fault, Plan};
 use super::random::Random;
 use super::story::{Next, Story};
@@ -128,6 +130,7 @@ pub struct World<E: Simulated = Pbft> {
     patience: u64,
     slow_primaries: SlowPrimaries,
     slow: Option<SlowRun>,
+    unequal: Option<Unequal>,
     /// The longest timeout that a correct replica had learned when the faults ended, milliseconds.
     learned_ms: u64,
     /// When the run has to be over, microseconds.
@@ -243,6 +246,7 @@ impl<E: Simulated> World<E> {
             patience: if plan.retentions.is_empty() { 1 } else { PRUNING_PATIENCE },
             slow_primaries,
             slow,
+            unequal: plan.unequal,
             learned_ms: 0,
             end,
             stability,
@@ -258,6 +262,8 @@ impl<E: Simulated> World<E> {
         if let Some(members) = plan.members {
             world.prepare_changes(members, is_quiet);
         }
+        world.let_liars_send_junk(plan.seed);
+        world.prepare_unequal();
         for id in 0..n {
             world.start(id);
         }
@@ -628,6 +634,7 @@ impl<E: Simulated> World<E> {
         self.healed_at = Some(now);
         self.learned_ms = self.learned_timeout_ms();
         self.judge_windows();
+        self.judge_unequal();
         self.clients.iter_mut().for_each(|it| it.heal(&mut self.fabric, &mut self.history));
         self.settles_from = self.fabric.last_arrival();
         self.ask_for(AFTER_HEALING);
@@ -640,8 +647,9 @@ impl<E: Simulated> World<E> {
         let now = self.fabric.now;
         // On slow links a learned timeout is as long as a transfer, and those are counted instead.
         let learned_ms = if self.slow.is_some() { 0 } else { self.learned_ms };
-        let base_ms =
-            liveness::bound_ms(self.f, learned_ms.max(self.timeout() / 1000)) * self.patience;
+        let base_ms = liveness::bound_ms(self.f, learned_ms.max(self.timeout() / 1000))
+            * self.patience
+            + self.junk_ms();
         let [small_ms, bound_ms] = [false, true]
             .map(|large| base_ms + self.slow.as_ref().map_or(0, |it| it.added_ms(large)));
         self.watch_timeouts();

@@ -8,6 +8,7 @@ use crate::engine::Simulated;
 use crate::node::Node;
 use crate::plan::slow_links::Bandwidth;
 use crate::plan::{Fault, Plan};
+use crate::random::Random;
 
 /// The name of the property that f liars leave the learned timeout at its base.
 pub(crate) const LIARS_RAISE_NOTHING: &str = "liars do not raise the timeout";
@@ -30,6 +31,12 @@ const COPIES_PER_REPLICA: u64 = 5;
 
 /// Each replica that leaves a view or round may cause so many more, since all but the client's are sent again.
 const COPIES_PER_ATTEMPT: u64 = 4;
+
+/// The rates at which liars send a frame that never ends: a drip, and one that passes for a slow link. Bytes a millisecond.
+pub(super) const JUNK_RATES: [u64; 2] = [1, 500];
+
+/// The longest time for which such a frame may hold up a fetch, milliseconds.
+const JUNK_MS: u64 = 15_000;
 
 /// The slow links of a run.
 pub(super) struct SlowRun {
@@ -91,6 +98,19 @@ impl<E: Simulated> World<E> {
     pub(super) fn learned_timeout_ms(&self) -> u64 {
         let correct = self.nodes.iter().filter(|node| node.traitor.is_none());
         correct.filter_map(Node::learned_timeout_ms).fold(self.timeout() / 1000, u64::max)
+    }
+
+    /// In one seed of four, lets each liar send a frame that never ends, beside whatever else it does.
+    pub(super) fn let_liars_send_junk(&mut self, seed: u64) {
+        let choice = Random::new(seed ^ u64::from_le_bytes(*b"liarjunk")).below(8);
+        let liars = self.nodes.iter().filter(|node| node.traitor.is_some());
+        let junk = |node: &Node<E>| Some((node.id, *JUNK_RATES.get(choice as usize)?));
+        self.fabric.junk = liars.filter_map(junk).collect();
+    }
+
+    /// The time that these frames add to the bound of liveness. A drip adds none.
+    pub(super) fn junk_ms(&self) -> u64 {
+        JUNK_MS * self.fabric.junk.values().filter(|rate| **rate > JUNK_RATES[0]).count() as u64
     }
 
     /// Reports a timeout that liars alone have raised.

@@ -38,7 +38,7 @@ pub(super) struct Peer {
     /// The peer asked for decided batches above this one.
     pub(super) owed: Option<Sequence>,
     pub(super) supplied_ms: Option<u64>,
-    /// How many decided batches a second the peer sent in its last run, and when that ended.
+    /// How many bytes a second the peer sent in its last run, and until when that counts.
     pub(super) pace: Option<(u64, u64)>,
     /// The runs in a row that the peer was asked for and of which it sent nothing.
     pub(super) runs_missed: u32,
@@ -54,8 +54,12 @@ pub(super) struct DecidedFetch {
     pub(super) from: ReplicaId,
     pub(super) after: Sequence,
     pub(super) asked_ms: u64,
-    /// When the last part of the answer came.
+    /// When the last batch came. Excused time moves it forward.
     pub(super) heard_ms: u64,
+    /// The time that does not count against the peer, because its bytes were arriving.
+    pub(super) excused_ms: u64,
+    /// Whether a second peer was asked for the end of the run.
+    pub(super) has_rival: bool,
     /// The last batch that came from this peer in order, and the number and bytes of those.
     pub(super) last: Sequence,
     pub(super) batches: u64,
@@ -65,7 +69,8 @@ pub(super) struct DecidedFetch {
 #[derive(Default)]
 pub(super) struct CatchUp {
     pub(super) peers: BTreeMap<ReplicaId, Peer>,
-    pub(super) decided: Option<DecidedFetch>,
+    /// The runs in flight: one, and at times its rival.
+    pub(super) runs: Vec<DecidedFetch>,
     pub(super) turn: usize,
     /// Since when this replica lacks batches below the stable checkpoint.
     pub(super) behind_ms: Option<u64>,
@@ -75,6 +80,7 @@ pub(super) struct CatchUp {
 impl<E: Hooks> Core<E> {
     /// The last part of a Tick. `waits` says whether agreement waits for messages of the peers.
     pub(crate) fn tick_catch_up(engine: &mut E, waits: bool) {
+        Self::tick_recovery(engine, waits);
         let core = engine.core();
         let stalled = (waits || core.probing()) && core.is_stalled();
         let pause = if stalled { core.stalled_ms() } else { STATUS_MS };

@@ -148,7 +148,7 @@ impl<E: Hooks> Core<E> {
         core.delivered_ms = core.now_ms;
         core.epochs.ledger_time = core.epochs.ledger_time.max(committed.batch.timestamp);
         core.marks.on_delivered(sequence, &committed.batch, core.now_ms);
-        core.queue.sample_demand();
+        core.queue.on_delivered(sequence, &committed.batch, core.now_ms);
         core.change_delivered(&committed);
         core.out.push(Effect::Commit { committed: committed.clone(), after });
         engine.on_delivered(committed);
@@ -156,6 +156,7 @@ impl<E: Hooks> Core<E> {
 
     pub(crate) fn on_executed(&mut self, sequence: Sequence) {
         self.executed = self.executed.max(sequence);
+        self.queue.on_executed(sequence);
         self.due.deliver = true;
         self.due.propose = true;
     }

@@ -4,17 +4,21 @@
 //! in flight. Decided batches come in runs from the ledger of one peer at a time, each with its commit certificate,
 //! usable in any view and at any height.
 //!
-//! The waits for a batch grow with the learned timeout.
+//! A peer cannot be told to stop, so to ask the next one too early means to get everything twice. The waits therefore grow with the
+//! distance and the learned timeout, and they pause while the peer's bytes arrive, within the bounds of [`super::patience`]. A slow
+//! run does not show which end is slow. So a second peer, its *rival*, is asked for the last quarter, and the first is left if the
+//! rival is much quicker.
 
 use super::catch_up::{DecidedFetch, Peer};
 use super::message::{Decided, Report, Shared};
-use super::{BODIES_AHEAD, Core, Hooks};
+use super::{BODIES_AHEAD, Core, Hooks, PATIENCE_MS_MAX};
+use crate::agreement::downlink::BYTES_PER_MS_MIN;
 use crate::agreement::engine::{Effect, RUN_BLOCKS, RUN_BYTES, Reject, To};
 use crate::agreement::statements::certificate::Statement;
 use crate::common::message::Batch;
 use crate::common::types::{ReplicaId, Sequence};
 use conclave_crypto::digest::Digest;
-use conclave_crypto::reached;
+use conclave_crypto::{mistake, reached};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -29,15 +33,28 @@ const RUN_MS: u64 = 2_000;
 /// A peer that sent batches this many times more slowly than the quickest one is not asked for a while. Otherwise a
 /// faulty one could take most of the time of a replica that catches up, and the cluster may need that replica.
 const SLOW_FACTOR: u64 = 4;
-/// The time after which a slow peer is asked again. Milliseconds.
+/// The time after which a slow peer is asked again, milliseconds. It is longer after a run that took long.
 const SLOW_PEER_MS: u64 = 10_000;
 /// A peer that asks for decided batches is answered at most this often. Milliseconds.
 const SUPPLY_MS: u64 = 20;
 
 impl<E: Hooks> Core<E> {
-    /// Scales a wait by the ratio of the learned timeout to the base timeout.
-    fn scaled_ms(&self, wait_ms: u64) -> u64 {
-        wait_ms * self.learned_timeout_ms() / self.base_timeout_ms()
+    /// Scales a wait by the ratio of the learned timeout to the base timeout, and adds the round trip to this peer.
+    fn wait_ms(&self, peer: ReplicaId, wait_ms: u64) -> u64 {
+        let timeout_ms = self.learned_timeout_ms();
+        wait_ms * timeout_ms / self.base_timeout_ms()
+            + self.downlink.round_trip_ms(peer).min(timeout_ms)
+    }
+
+    /// Whether the link carries a batch already, or is about to. That may well be the one that is missing.
+    pub(super) fn is_link_occupied(&self) -> bool {
+        self.downlink.is_busy()
+            || !self.catch_up.runs.is_empty()
+            || self.catch_up.peers.keys().any(|peer| self.awaits_batch_of(*peer))
+    }
+
+    fn waits_for_link(&self) -> bool {
+        self.patience.holds && self.is_link_occupied()
     }
 
     // ---- one missing batch -----------------------------------------------------------------
@@ -50,6 +67,9 @@ impl<E: Hooks> Core<E> {
         voters: &BTreeSet<ReplicaId>,
         asked: usize,
     ) -> bool {
+        if self.waits_for_link() {
+            return false;
+        }
         let Some(peer) = self.free_peer(voters, asked) else { return false };
         self.catch_up.peers.entry(peer).or_default().busy_since_ms = Some(self.now_ms);
         self.send_after(To::One(peer), Shared::FetchBatch { sequence, digest }, 0);
@@ -62,12 +82,12 @@ impl<E: Hooks> Core<E> {
             voters.iter().copied().chain(others).filter(|peer| *peer != self.id).collect();
         let start = asked % order.len().max(1);
         let mut turns = order[start..].iter().chain(&order[..start]);
-        turns
-            .find(|peer| {
-                let busy = self.catch_up.peers.get(*peer).and_then(|peer| peer.busy_since_ms);
-                busy.is_none_or(|since| self.now_ms >= since + self.scaled_ms(FETCH_MS))
-            })
-            .copied()
+        turns.find(|peer| !self.awaits_batch_of(**peer)).copied()
+    }
+
+    fn awaits_batch_of(&self, peer: ReplicaId) -> bool {
+        let since_ms = self.catch_up.peers.get(&peer).and_then(|peer| peer.busy_since_ms);
+        since_ms.is_some_and(|since_ms| self.now_ms < since_ms + self.wait_ms(peer, FETCH_MS))
     }
 
     pub(super) fn on_fetch_batch(
@@ -116,7 +136,7 @@ impl<E: Hooks> Core<E> {
     /// when the run was asked for.
     pub(crate) fn note_decided_at(&mut self, peer: ReplicaId, sequence: Sequence) {
         let report = self.catch_up.peers.get_mut(&peer).and_then(|peer| peer.report.as_mut());
-        if let Some(report) = report.filter(|_| self.catch_up.decided.is_none()) {
+        if let Some(report) = report.filter(|_| self.catch_up.runs.is_empty()) {
             report.executed = report.executed.max(sequence);
         }
     }
@@ -124,51 +144,101 @@ impl<E: Hooks> Core<E> {
     /// Asks one peer for decided batches while a peer says that it has more.
     pub(super) fn fetch_decided(engine: &mut E) {
         let core = engine.core_mut();
-        if core.checkpoints.installing() || core.rolled_back || core.awaits_run() {
+        if core.checkpoints.installing() || core.rolled_back {
             return;
         }
+        core.end_overdue_runs();
+        core.ask_rival();
         let here = Self::decided_here(engine);
         let core = engine.core_mut();
-        core.ask_next(here, core.is_stalled());
+        core.ask_next(here, core.is_stalled() && !core.waits_for_link());
     }
 
-    /// Whether more of a run may come. Ends a run that is too slow, or of which nothing more comes.
-    fn awaits_run(&mut self) -> bool {
-        let Some(fetch) = &self.catch_up.decided else { return false };
-        // A run ends by its bytes or by its number of batches.
-        let begun = fetch.heard_ms > fetch.asked_ms;
-        let silence_ms = self.scaled_ms(if begun { RUN_ENDS_MS } else { FETCH_MS });
-        let slow = self.now_ms >= fetch.asked_ms + self.scaled_ms(RUN_MS);
-        if !slow && self.now_ms < fetch.heard_ms + silence_ms {
-            return true;
+    /// Pauses the timers of the runs whose bytes are arriving. A run earns that time by the batches that it has brought and by one
+    /// more, at a quarter of the quickest peer's pace.
+    pub(super) fn excuse_runs(&mut self, step_ms: u64) {
+        if !self.patience.holds {
+            return;
         }
-        let from = fetch.from;
-        self.end_run();
-        // A peer that sent nothing, or too slowly, is not asked again before its next STATUS.
-        if (slow || !begun)
-            && let Some(peer) = self.catch_up.peers.get_mut(&from)
+        let best = self.catch_up.peers.values().filter_map(|peer| self.pace_of(peer)).max();
+        let bytes_per_ms = (best.unwrap_or(0) / 1_000 / SLOW_FACTOR).max(BYTES_PER_MS_MIN);
+        let next_ms = (u64::from(self.limits.batch_bytes_max) / bytes_per_ms).min(PATIENCE_MS_MAX);
+        for run in self.catch_up.runs.iter_mut().filter(|run| self.downlink.is_sending(run.from)) {
+            if run.excused_ms < run.bytes as u64 / bytes_per_ms + next_ms {
+                reached!("a run is slow, and its bytes are arriving");
+                run.excused_ms += step_ms;
+                run.heard_ms += step_ms;
+            }
+        }
+    }
+
+    /// Ends the runs that are too slow, or of which nothing more comes.
+    fn end_overdue_runs(&mut self) {
+        for run in std::mem::take(&mut self.catch_up.runs) {
+            // A run ends by its bytes or by its number of batches.
+            let has_begun = run.batches > 0;
+            let silence_ms = self.wait_ms(run.from, if has_begun { RUN_ENDS_MS } else { FETCH_MS });
+            let is_slow =
+                self.now_ms >= run.asked_ms + run.excused_ms + self.wait_ms(run.from, RUN_MS);
+            if !is_slow && self.now_ms < run.heard_ms + silence_ms {
+                self.catch_up.runs.push(run);
+                continue;
+            }
+            self.note_pace(&run);
+            // A peer that sent nothing, or too slowly, is not asked again before its next STATUS.
+            if (is_slow || !has_begun)
+                && let Some(peer) = self.catch_up.peers.get_mut(&run.from)
+            {
+                peer.report = None;
+            }
+        }
+    }
+
+    /// Notes how quickly a peer sent a run that has ended. A run of a few batches may end at once, and the next one begins with a
+    /// tick: so a run counts as at least that long.
+    fn note_pace(&mut self, run: &DecidedFetch) {
+        let took_ms = self.now_ms.saturating_sub(run.asked_ms).max(RUN_ENDS_MS);
+        if let Some(peer) = self.catch_up.peers.get_mut(&run.from) {
+            let until_ms = self.now_ms + SLOW_PEER_MS.max(SLOW_FACTOR * took_ms);
+            peer.pace = Some((run.bytes as u64 * 1_000 / took_ms, until_ms));
+            peer.runs_missed = peer.runs_missed.saturating_add(u32::from(run.batches == 0));
+        }
+    }
+
+    /// The bytes a second of this peer's last run, if that is recent.
+    fn pace_of(&self, peer: &Peer) -> Option<u64> {
+        peer.pace.filter(|(_, until_ms)| self.now_ms < *until_ms).map(|(pace, _)| pace)
+    }
+
+    /// Asks a second peer for the last quarter of a slow run, unless another's pace is known already.
+    fn ask_rival(&mut self) {
+        let [run] = &self.catch_up.runs[..] else { return };
+        let others = || self.catch_up.peers.iter().filter(|(id, _)| **id != run.from);
+        if run.has_rival
+            || run.excused_ms < RUN_MS
+            || others().any(|(_, peer)| self.pace_of(peer) > Some(0))
+            || mistake!("slow-peer-has-no-rival")
         {
-            peer.report = None;
+            return;
         }
-        false
-    }
-
-    /// Ends the run that is in flight, and notes how quickly its peer sent it. A run of a few batches may end at once, and
-    /// the next one begins with a tick: so a run counts as at least that long.
-    fn end_run(&mut self) {
-        let Some(fetch) = self.catch_up.decided.take() else { return };
-        let took_ms = self.now_ms.saturating_sub(fetch.asked_ms).max(RUN_ENDS_MS);
-        if let Some(peer) = self.catch_up.peers.get_mut(&fetch.from) {
-            peer.pace = Some((fetch.batches * 1_000 / took_ms, self.now_ms));
-            peer.runs_missed = peer.runs_missed.saturating_add(u32::from(fetch.batches == 0));
+        let offer = |(id, peer): (&ReplicaId, &Peer)| {
+            let length = peer.report.as_ref()?.executed.0.saturating_sub(run.after.0).min(RUN_MAX);
+            let after = run.after.plus(length - length / 4);
+            (length >= 4 && after > run.last).then_some((*id, after))
+        };
+        let offers = Vec::from_iter(others().filter_map(offer));
+        if let Some((rival, after)) = self.next_in_turn(&offers) {
+            reached!("a second peer is asked for the end of a slow run");
+            self.ask_decided(rival, after);
+            self.catch_up.runs.iter_mut().for_each(|run| run.has_rival = true);
         }
     }
 
     /// Asks the next peer in turn, without those that were much slower than the others lately. Peers that are only a
     /// little ahead are asked only if nothing arrives by itself.
     fn ask_next(&mut self, here: Sequence, idle: bool) {
-        if !self.backlog.takes_a_run(here, self.delivered) {
-            // The ledger executes more slowly than batches come.
+        // The ledger may execute more slowly than batches come.
+        if !self.catch_up.runs.is_empty() || !self.backlog.takes_a_run(here, self.delivered) {
             return;
         }
         // A replica with an empty ledger first enters its peers' epoch, where it may learn of a state to fetch instead.
@@ -185,29 +255,32 @@ impl<E: Hooks> Core<E> {
         };
         let promising = self.catch_up.peers.iter();
         let promising = promising.filter(|(_, peer)| peer.report.as_ref().is_some_and(promises));
-        let lately = |peer: &Peer| {
-            peer.pace.filter(|(_, at)| self.now_ms < at + SLOW_PEER_MS).map(|(pace, _)| pace)
-        };
-        let best = promising.clone().filter_map(|(_, peer)| lately(peer)).max().unwrap_or(0);
+        let best = promising.clone().filter_map(|(_, peer)| self.pace_of(peer)).max().unwrap_or(0);
         let peers = promising
-            .filter(|(_, peer)| lately(peer).is_none_or(|pace| pace * SLOW_FACTOR >= best))
+            .filter(|(_, peer)| self.pace_of(peer).is_none_or(|pace| pace * SLOW_FACTOR >= best))
             .map(|(id, _)| *id);
         let peers: Vec<ReplicaId> = peers.collect();
-        if peers.is_empty() {
-            return;
+        if let Some(from) = self.next_in_turn(&peers) {
+            self.ask_decided(from, here);
         }
-        self.catch_up.turn = self.catch_up.turn.wrapping_add(1);
-        let from = peers[self.catch_up.turn % peers.len()];
-        self.ask_decided(from, here);
+    }
+
+    fn next_in_turn<T: Copy>(&mut self, choices: &[T]) -> Option<T> {
+        let turn = self.catch_up.turn.wrapping_add(1);
+        let chosen = choices[turn.checked_rem(choices.len())?];
+        self.catch_up.turn = turn;
+        Some(chosen)
     }
 
     fn ask_decided(&mut self, from: ReplicaId, after: Sequence) {
         reached!("decided batches are asked for");
-        self.catch_up.decided = Some(DecidedFetch {
+        self.catch_up.runs.push(DecidedFetch {
             from,
             after,
             asked_ms: self.now_ms,
             heard_ms: self.now_ms,
+            excused_ms: 0,
+            has_rival: false,
             last: after,
             batches: 0,
             bytes: 0,
@@ -252,9 +325,10 @@ impl<E: Hooks> Core<E> {
     /// Notes that a batch of the run arrived. Returns whether it was the last one and the peer has more.
     fn heard_decided(&mut self, from: ReplicaId, sequence: Sequence, bytes: usize) -> bool {
         let now = self.now_ms;
-        let Some(fetch) = self.catch_up.decided.as_mut().filter(|it| it.from == from) else {
+        let Some(place) = self.catch_up.runs.iter().position(|it| it.from == from) else {
             return false;
         };
+        let fetch = &mut self.catch_up.runs[place];
         fetch.heard_ms = now;
         if sequence > fetch.last {
             fetch.last = sequence;
@@ -267,7 +341,8 @@ impl<E: Hooks> Core<E> {
         if sequence < promised && !is_whole {
             return false;
         }
-        self.end_run();
+        let run = self.catch_up.runs.remove(place);
+        self.note_pace(&run);
         sequence < promised
     }
 }

@@ -5,16 +5,21 @@
 //! lists the leaders that have let its timer expire. Among f+1 of them one is correct, so the timeout was too short: it
 //! doubles.
 //!
-//! Quick decisions do not lower the timeout, because small requests would then reset it before each new attempt at a large one.
-//! It halves only after a long time in which no further leader has failed. No timer pauses while bytes arrive, because a liar can
-//! send them arbitrarily slowly.
+//! An outage doubles it too, and should not slow down the next failover. So once nothing has waited long for a while, the timeout
+//! falls to what was needed meanwhile. After a slow transfer it does not, because small requests would then reset it before each new
+//! attempt at a large one: it only halves, after a long time in which no further leader has failed. A leader's timer never pauses while
+//! bytes arrive, because a liar can send them arbitrarily slowly.
 
+use super::{Core, Hooks};
 use crate::common::types::ReplicaId;
 use conclave_crypto::{mistake, reached};
 use std::collections::BTreeSet;
 
 /// The timeout halves when no further leader has failed for this many timeouts.
 const CALM_TIMEOUTS: u64 = 32;
+
+/// A disturbance is over when nothing has waited long for this many base timeouts.
+const RECOVERY_TIMEOUTS: u64 = 10;
 
 /// The learned timeout of one replica. Its methods take the timeout of the cluster's limits as `base_ms`.
 #[derive(Debug, Default)]
@@ -25,8 +30,37 @@ pub(super) struct LearnedTimeout {
     failed: BTreeSet<ReplicaId>,
     /// When the last of them failed, or the timeout was last halved.
     calm_since_ms: u64,
+    /// When a transfer was last too slow for the base timeout.
+    slow_link_ms: Option<u64>,
+    /// Since when every wait would have fitted twice into half of the timeout, and the longest of these waits.
+    quick_since_ms: u64,
+    longest_wait_ms: u64,
+    /// When this replica last waited for nothing.
+    idle_ms: u64,
     /// The voters to which there is no connection.
     pub(super) disconnected: BTreeSet<ReplicaId>,
+}
+
+impl<E: Hooks> Core<E> {
+    /// Shows the learned timeout how long things take at present. `waits` says whether agreement waits for messages of the peers.
+    pub(super) fn tick_recovery(engine: &mut E, waits: bool) {
+        let clock_ms = engine.request_clock();
+        let core = engine.core_mut();
+        let (base_ms, now_ms) = (core.base_timeout_ms(), core.now_ms);
+        if core.downlink.is_slow_for(base_ms) {
+            core.timeout.slow_link_ms = Some(now_ms);
+        }
+        if !waits && core.queue.is_empty() {
+            core.timeout.idle_ms = now_ms;
+        }
+        // The request clock is paused during a view change, and an idle cluster is no nearer than a busy one.
+        let stalled_ms = now_ms - core.timeout.idle_ms.max(core.delivered_ms);
+        let oldest_ms = core.queue.oldest_arrival_ms().map_or(0, |it| clock_ms.saturating_sub(it));
+        let distance_ms = 2 * core.downlink.quorum_round_trip_ms(core.sizes().f());
+        if core.timeout.on_wait(stalled_ms.max(oldest_ms).max(distance_ms), base_ms, now_ms) {
+            engine.on_recovered();
+        }
+    }
 }
 
 impl LearnedTimeout {
@@ -71,6 +105,26 @@ impl LearnedTimeout {
         }
     }
 
+    /// Notes the longest present wait. Returns whether a disturbance is over, and lowers the timeout then.
+    fn on_wait(&mut self, wait_ms: u64, base_ms: u64, now_ms: u64) -> bool {
+        let timeout_ms = self.get(base_ms);
+        self.slow_link_ms.take_if(|it| now_ms - *it >= timeout_ms.saturating_mul(CALM_TIMEOUTS));
+        self.longest_wait_ms = self.longest_wait_ms.max(wait_ms);
+        let is_quick = wait_ms <= timeout_ms / 4 && self.slow_link_ms.is_none();
+        let is_over = is_quick
+            && now_ms - self.quick_since_ms >= RECOVERY_TIMEOUTS * base_ms
+            && !mistake!("timeout-outlasts-its-cause");
+        if is_over && self.learned_ms.is_some() {
+            reached!("the learned timeout falls after a disturbance");
+            let factor = (2 * self.longest_wait_ms).div_ceil(base_ms).next_power_of_two();
+            self.learned_ms = (factor > 1).then_some(timeout_ms.min(factor * base_ms));
+        }
+        if is_over || !is_quick {
+            (self.quick_since_ms, self.longest_wait_ms) = (now_ms, 0);
+        }
+        is_over
+    }
+
     fn is_disconnected(&self, leader: ReplicaId) -> bool {
         self.disconnected.contains(&leader) && !mistake!("crashed-leader-gets-learned-timeout")
     }
@@ -105,6 +159,18 @@ mod tests {
             [3, 9].map(|id| timeout.of_leader(ReplicaId(id), BASE_MS)),
             [2 * BASE_MS, BASE_MS]
         );
+    }
+
+    #[test]
+    fn ten_quick_seconds_lower_the_timeout_to_what_they_needed_unless_a_link_was_slow() {
+        for (wait_ms, slow_link_ms, expected_ms) in
+            [(0, None, 1_000), (1_200, None, 4_000), (9_000, None, 32_000), (0, Some(0), 32_000)]
+        {
+            let mut timeout = LearnedTimeout { slow_link_ms, ..after((0..7).cycle().take(15)) };
+            assert!(!timeout.on_wait(wait_ms, BASE_MS, 9_999));
+            timeout.on_wait(0, BASE_MS, 10_000);
+            assert_eq!(timeout.get(BASE_MS), expected_ms, "after a wait of {wait_ms} ms");
+        }
     }
 
     #[test]

@@ -10,6 +10,7 @@
 //! | `checkpoint`              | OSDI'99 §4.3 CHECKPOINT, stable certificates, the window, when to fetch a state |
 //! | `dispute`                 | CHECKPOINTs of f+1 voters that differ from the own ledger                 |
 //! | `catch_up`, `fetching`    | STATUS, what replicas that are behind are sent and ask for                |
+//! | `patience`                | whether fetches wait for the bytes that are arriving                      |
 //! | `learned_timeout`         | the time that a leader gets, which grows on slow links                    |
 //! | `early`                   | votes that cannot be counted yet                                          |
 //! | `left_behind`             | a state in place of blocks that the peers have pruned                     |
@@ -35,6 +36,7 @@ mod fetching;
 mod learned_timeout;
 mod left_behind;
 pub mod message;
+mod patience;
 mod probe;
 mod progress;
 mod reconfiguration;
@@ -50,9 +52,11 @@ use self::early::Early;
 use self::epoch::Epochs;
 use self::learned_timeout::LearnedTimeout;
 use self::message::{Decided, Report, Shared};
+use self::patience::Patience;
 use self::probe::Probe;
 use self::seats::Seats;
 use self::switch::Switching;
+use crate::agreement::downlink::Downlink;
 use crate::agreement::engine::{
     After, Committed, DecodeContext, Effect, Engine, JournalKey, Record, Reject, To, Verifier,
 };
@@ -78,6 +82,7 @@ use std::sync::Arc;
 pub(crate) use self::catch_up::Laggard;
 pub(crate) use self::deliver::UNEXECUTED_MAX;
 pub(crate) use self::epoch::EpochStart;
+pub(crate) use self::patience::PATIENCE_MS_MAX;
 pub use self::progress::{PastEpoch, Progress};
 pub(crate) use self::record::epoch_end_record;
 pub use self::record::{initial_records, rejoin_marker};
@@ -127,6 +132,9 @@ pub(crate) trait Hooks: Engine<Message: From<Shared>> + Sized {
         After::All
     }
 
+    /// For how long fetches may wait for bytes that are arriving, at most [`PATIENCE_MS_MAX`].
+    fn patience_ms(&self, is_far_behind: bool) -> u64;
+
     /// Asks peers again for the batches that votes name, see [`Core::fetch_batch`].
     fn fetch_batches(&mut self);
 
@@ -138,6 +146,9 @@ pub(crate) trait Hooks: Engine<Message: From<Shared>> + Sized {
 
     /// A client's oldest request was decided after this time on the request clock.
     fn on_request_decided(&mut self, _waited_ms: u64) {}
+
+    /// Nothing has waited long for a while, so the engine's own factors of the timeout are no longer needed.
+    fn on_recovered(&mut self) {}
 
     /// A batch was handed to the ledger.
     fn on_delivered(&mut self, committed: Committed);
@@ -216,6 +227,8 @@ pub(crate) struct Core<E: Hooks> {
     pub(crate) checkpoints: Checkpoints,
     pub(crate) marks: Marks,
     catch_up: CatchUp,
+    downlink: Downlink,
+    patience: Patience,
     timeout: LearnedTimeout,
     early: BTreeMap<ReplicaId, Early<E::Message>>,
     epochs: Epochs,
@@ -276,6 +289,8 @@ impl<E: Hooks> Core<E> {
         core.now_ms += step;
         core.wall = wall;
         core.timeout.tick(core.base_timeout_ms(), core.now_ms);
+        core.downlink.tick(step);
+        core.queue.on_tick(core.now_ms);
         core.tick_probe();
         Self::finish_epoch(engine);
         let core = engine.core_mut();
@@ -283,6 +298,8 @@ impl<E: Hooks> Core<E> {
         core.tick_switch();
         core.tick_leavers();
         core.due.propose = true;
+        Self::tick_patience(engine, step);
+        engine.core_mut().excuse_runs(step);
         Self::time_pending_change(engine);
         step
     }
@@ -319,11 +336,12 @@ impl<E: Hooks> Core<E> {
         self.timeout.on_failed(leader, self.sizes().f(), self.base_timeout_ms(), self.now_ms);
     }
 
-    /// Notes which voters are disconnected, and whether this replica may propose large requests at its `pace`.
+    /// Notes which voters are disconnected or sending, and whether this replica may propose large requests at its `pace`.
     pub(crate) fn observe_links(&mut self, links: &dyn Links, pace: &mut Pace) {
         self.queue.hold_large(pace.awaits_acknowledgements(links, self.id, &self.membership));
-        let others = self.membership.ids().filter(|id| *id != self.id);
-        self.timeout.disconnected = others.filter(|id| !links.is_connected(*id)).collect();
+        let others = || self.membership.ids().filter(|id| *id != self.id);
+        self.downlink.observe(links, others());
+        self.timeout.disconnected = others().filter(|id| !links.is_connected(*id)).collect();
     }
 
     /// The upper end of the window, h+L.

@@ -179,6 +179,8 @@ impl<E: Hooks> Core<E> {
             checkpoints: Checkpoints::recovered(tip.checkpoint.clone()),
             marks: Marks::new(genesis.limits.checkpoint_interval, tip.height),
             catch_up: CatchUp::default(),
+            downlink: Default::default(),
+            patience: Default::default(),
             timeout: LearnedTimeout::default(),
             early: BTreeMap::new(),
             epochs: Epochs::default(),

@@ -165,7 +165,15 @@ impl<'a> Decoder<'a, Progress> {
     }
 
     fn pre_prepare_head(&self, vote: &Vote) -> Result<(), Reject> {
-        self.relevant(&vote.statement, Phase::Prepared)?;
+        // On a slow link the votes overtake the batch, which the ledger still needs.
+        let sequence = vote.statement.sequence;
+        let is_overtaken = self.phase(sequence) == Phase::Decided
+            && sequence > self.context.progress.delivered
+            && !mistake!("overtaken-proposal-dropped");
+        match self.relevant(&vote.statement, Phase::Prepared) {
+            Err(Reject::Known) if is_overtaken => {}
+            relevant => relevant?,
+        }
         if self.primary(vote.statement.view) != self.from {
             return Err(Reject::Sender);
         }

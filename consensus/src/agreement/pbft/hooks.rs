@@ -4,7 +4,9 @@ use super::message::Message;
 use super::view_change::ViewChanges;
 use super::{BODIES_BEHIND, Pbft, RESERVE_AHEAD, record};
 use crate::agreement::byzantine::message::{Decided, Report};
-use crate::agreement::byzantine::{BODIES_AHEAD, Core, EpochStart, Hooks, Laggard};
+use crate::agreement::byzantine::{
+    BODIES_AHEAD, Core, EpochStart, Hooks, Laggard, PATIENCE_MS_MAX,
+};
 use crate::agreement::checkpoint_lag::CheckpointLag;
 use crate::agreement::engine::Committed;
 use crate::agreement::requests::Pace;
@@ -56,6 +58,15 @@ impl Hooks for Pbft {
         })
     }
 
+    /// Only a view change needs the batches that a correct primary has not sent itself.
+    fn patience_ms(&self, _: bool) -> u64 {
+        if self.active && self.changes.settled() && !self.is_primary() {
+            PATIENCE_MS_MAX
+        } else {
+            0
+        }
+    }
+
     fn fetch_batches(&mut self) {
         self.fetch_bodies();
     }
@@ -84,6 +95,10 @@ impl Hooks for Pbft {
 
     fn on_request_decided(&mut self, waited_ms: u64) {
         self.reset_timeout(waited_ms);
+    }
+
+    fn on_recovered(&mut self) {
+        self.suspicion.timeout_factor = 1;
     }
 
     fn on_delivered(&mut self, Committed { sequence, batch, proof, .. }: Committed) {

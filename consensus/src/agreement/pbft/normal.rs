@@ -1,7 +1,7 @@
 //! OSDI'99 §4.2, the normal case: batches, PRE-PREPARE, PREPARE, COMMIT, delivery in order.
 //!
-//! There is no batch timer: a batch leaves when one of the few slots in flight is free, so that
-//! batches grow with the load. A vote at n needs a durable reservation that reaches n; COMMIT also
+//! A batch leaves when it is worth one of the few slots in flight, so that batches grow with the
+//! load. A vote at n needs a durable reservation that reaches n; COMMIT also
 //! needs the batch and its prepared certificate durable, which is the one sync of a request.
 
 use super::log::{Check, Instance};
@@ -108,6 +108,7 @@ impl Pbft {
             let sequence = self.next;
             self.next = self.next.next();
             self.checkpoint_lag.on_proposed(sequence, self.core.now_ms);
+            self.core.queue.on_proposed(sequence, &batch, true, self.core.now_ms);
             let reserved = self.reserve(sequence);
             let statement = self.statement(sequence, batch.digest());
             let vote = self.signer.vote(kind::PRE_PREPARE, statement);
@@ -183,7 +184,9 @@ impl Pbft {
         };
         let in_flight = self.log.range(self.settled_through().next()..self.next);
         let in_flight = in_flight.filter_map(|(_, instance)| instance.proposed_body());
-        self.core.queue.worth_a_batch(in_flight.map(requests), full)
+        let Core { queue, limits, now_ms, .. } = &self.core;
+        queue.worth_a_batch(in_flight.map(requests), full)
+            || (!self.sizes().is_large() && queue.is_batch_due(limits.in_flight_max, *now_ms))
     }
 
     /// The last slot that is not in flight any more. A decided batch is in flight until it is executed, so that a ledger
@@ -294,7 +297,14 @@ impl Pbft {
             return self.core.reject(from, Reject::Sender);
         }
         let sequence = statement.sequence;
-        if sequence > self.decided_through.plus(BODIES_AHEAD) {
+        let is_far_ahead = sequence > self.decided_through.plus(BODIES_AHEAD);
+        let wanting = self.log.get(&sequence).filter(|it| it.wanted == Some(statement.digest));
+        if wanting.is_some_and(|it| is_far_ahead || (it.decided.is_some() && it.proposal.is_none()))
+        {
+            // This replica does not vote here, but would have to fetch the batch.
+            return self.on_body(from, sequence, batch);
+        }
+        if is_far_ahead {
             return self.core.reject(from, Reject::Cap("bodies"));
         }
         let known = self.log.get(&sequence).and_then(|instance| instance.proposal);
@@ -327,7 +337,12 @@ impl Pbft {
                 self.show_proposal_to_all(sequence);
             }
         }
-        self.log.entry(sequence).or_default().keep(batch);
+        let instance = self.log.entry(sequence).or_default();
+        instance.keep(batch);
+        if instance.wanted == Some(statement.digest) {
+            instance.kept = instance.wanted.take();
+            self.core.due.deliver = true;
+        }
         self.advance(sequence);
     }
 

@@ -56,7 +56,7 @@ impl Pbft {
 
     /// Sends a stuck peer this replica's votes of this view again, at the sequences that the peer lacks. A proposal is resent
     /// only if it is at least `patience_ms` old. A large proposal is not resent to a peer that has already prepared it and is
-    /// only waiting for slower replicas.
+    /// only waiting for slower replicas, nor once it is decided: the peer then fetches it at its own pace.
     pub(super) fn resend_votes(&mut self, to: ReplicaId, report: &Report, patience_ms: u64) {
         if !self.core.can_sign() {
             return;
@@ -82,7 +82,8 @@ impl Pbft {
                 && !fresh
                 && let Some(proposal) = instance.proposal
                 && let Some(batch) = instance.body(&proposal.statement.digest)
-                && (batch.bytes().len() <= LARGE_BYTES || !instance.prepares.contains_key(&to))
+                && (batch.bytes().len() <= LARGE_BYTES
+                    || !(instance.prepares.contains_key(&to) || instance.decided.is_some()))
             {
                 bytes += batch.bytes().len();
                 let batch = Arc::clone(batch);

@@ -30,7 +30,7 @@
 //! A replica whose own timer ran out doubles its timeout for the next view. That is not enough: if the timeout is shorter
 //! than the time that a batch takes, each new primary would be suspected like the one before. So from the second view in a
 //! row that ends without a decided request, each such view doubles the timeout of every replica, until a request is decided
-//! in time. These factors stop at eight. They multiply the core's learned timeout, which has no limit.
+//! in time or the disturbance is over. These factors stop at eight. They multiply the core's learned timeout, which has no limit.
 
 use super::Pbft;
 use super::message::Message;

@@ -10,6 +10,7 @@ use super::message::{Message, Position};
 use super::record;
 use super::rules::{asks_before_it_stands, election_timeout_of};
 use crate::agreement::engine::To;
+use crate::common::size::LARGE_BYTES;
 use crate::common::types::{ReplicaId, Term};
 use crate::common::wire;
 use conclave_crypto::mistake;
@@ -113,6 +114,23 @@ impl Raft {
         if self.now_ms >= self.backoff_changed_ms + 2 * self.backed_off_timeout_ms() {
             self.terms_in_vain = self.terms_in_vain.saturating_sub(1);
             self.backoff_changed_ms = self.now_ms;
+        }
+    }
+
+    /// Lets the backed-off timeout shrink in a cluster that is merely idle, and keeps it where the links need it.
+    pub(super) fn tick_backoff(&mut self) {
+        if self.leader.is_some()
+            && self.executed == self.log.last().index
+            && !self.is_term_in_vain()
+        {
+            self.on_progress();
+        }
+        let (timeout_ms, now_ms) = (self.election_timeout_ms(), self.now_ms);
+        let sends_slowly = matches!(&self.role, Role::Leader(leadership) if leadership.proposed.iter()
+            .any(|(_, proposed_ms, bytes)| *bytes > LARGE_BYTES && now_ms >= proposed_ms + timeout_ms));
+        let is_far = self.downlink.quorum_round_trip_ms(self.others().count() / 2) >= timeout_ms;
+        if sends_slowly || is_far || self.downlink.is_slow_for(2 * timeout_ms) {
+            self.false_alarms.on_slow_link(now_ms);
         }
     }
 

@@ -5,13 +5,19 @@
 //!
 //! Nobody lies here, so a replica can tell: if the peer whose silence made its timer expire speaks again on the same connection,
 //! the timeout was too short, and doubles (Chandra and Toueg, 1996, §9.1). A crash doubles nothing.
+//!
+//! A leader that was paused causes a false alarm too, and a longer timeout then only delays the next failover. So the doublings last
+//! for long only if a link has been slow.
 
 use crate::agreement::links::Links;
 use crate::common::types::ReplicaId;
-use conclave_crypto::reached;
+use conclave_crypto::{mistake, reached};
 
 /// The timeout halves after this many timeouts without a false alarm.
 const CALM_TIMEOUTS: u64 = 64;
+
+/// Unless a link has been slow, the timeout is normal again after this many plain timeouts without a false alarm.
+const RECOVERY_TIMEOUTS: u64 = 24;
 
 /// With the default limits, this many doublings make the timeout longer than a connection's idle timeout.
 const DOUBLINGS_MAX: u32 = 4;
@@ -23,6 +29,8 @@ pub(super) struct FalseAlarms {
     suspect: Option<ReplicaId>,
     doublings: u32,
     changed_ms: u64,
+    /// When a link was last too slow for the plain timeout.
+    slow_link_ms: Option<u64>,
 }
 
 impl FalseAlarms {
@@ -49,10 +57,20 @@ impl FalseAlarms {
         self.suspect.take_if(|suspect| *suspect == peer);
     }
 
-    /// Forgets a suspect whose connection has ended, and halves the timeout after a long time without false alarms.
+    /// Notes that a link is too slow for the plain timeout.
+    pub(super) fn on_slow_link(&mut self, now_ms: u64) {
+        self.slow_link_ms = Some(now_ms);
+    }
+
+    /// Forgets a suspect whose connection has ended, and lowers the timeout after a time without false alarms.
     pub(super) fn tick(&mut self, links: &dyn Links, election_timeout_ms: u64, now_ms: u64) {
         self.suspect.take_if(|suspect| !links.is_connected(*suspect));
-        if now_ms - self.changed_ms >= (election_timeout_ms << self.doublings) * CALM_TIMEOUTS {
+        let long_ms = (election_timeout_ms << self.doublings) * CALM_TIMEOUTS;
+        self.slow_link_ms.take_if(|slow_ms| now_ms - *slow_ms >= long_ms);
+        let has_recovered = now_ms - self.changed_ms >= election_timeout_ms * RECOVERY_TIMEOUTS;
+        if has_recovered && self.slow_link_ms.is_none() && !mistake!("raft-pauses-are-remembered") {
+            self.doublings = 0;
+        } else if now_ms - self.changed_ms >= long_ms {
             (self.doublings, self.changed_ms) = (self.doublings.saturating_sub(1), now_ms);
         }
     }
@@ -86,7 +104,21 @@ mod tests {
         alarms.suspect(Some(leader));
         alarms.on_message(leader, 0);
         alarms.on_message(leader, 0);
+        alarms.on_slow_link(0);
         for (now_ms, doublings) in [(63_999, 1), (64_000, 0)] {
+            alarms.tick(&AllConnected, 500, now_ms);
+            assert_eq!(alarms.doublings(), doublings);
+        }
+    }
+
+    #[test]
+    fn pauses_of_the_leader_are_forgotten_after_twelve_seconds() {
+        let mut alarms = FalseAlarms::default();
+        for _ in 0..4 {
+            alarms.suspect(Some(ReplicaId(1)));
+            alarms.on_message(ReplicaId(1), 0);
+        }
+        for (now_ms, doublings) in [(11_999, 4), (12_000, 0)] {
             alarms.tick(&AllConnected, 500, now_ms);
             assert_eq!(alarms.doublings(), doublings);
         }

@@ -325,6 +325,16 @@ impl Raft {
         self.fetch_more();
     }
 
+    /// Pauses the timers while entries are arriving. Nobody lies here, so they are slow and not lost.
+    pub(super) fn excuse_fetching(&mut self, step_ms: u64) {
+        if self.downlink.is_busy() {
+            let Fetching { awaited_ms, moved_ms, behind: (_, behind_ms), .. } = &mut self.fetching;
+            for since_ms in [awaited_ms, moved_ms, behind_ms] {
+                *since_ms += step_ms;
+            }
+        }
+    }
+
     pub(super) fn tick_fetching(&mut self) {
         if !self.takes_decided() {
             return self.fetching.pause(self.now_ms);

@@ -85,6 +85,7 @@ use self::message::{Append, Entry, Message};
 use self::peers::Peers;
 use self::proposing::{CHECKPOINTS_BEHIND_MAX, UNEXECUTED_MAX};
 use crate::agreement::checkpoint_lag::CheckpointLag;
+use crate::agreement::downlink::Downlink;
 use crate::agreement::engine::{
     After, Committed, DecodeContext, Effect, Engine, EngineStatus, Input, JournalKey, Record,
     Reject, ReplicaRole, SlotStep, StepKind, To, Verifier, ViewStep,
@@ -151,6 +152,7 @@ pub struct Raft {
     leader: Option<ReplicaId>,
     following: Following,
     fetching: Fetching,
+    downlink: Downlink,
     checkpoints: Checkpoints,
     checkpoint_lag: CheckpointLag,
     installation: Installation,
@@ -332,8 +334,13 @@ impl Raft {
         let step = self.tick_ms.map_or(0, |last| monotonic_ms.saturating_sub(last));
         self.tick_ms = Some(monotonic_ms);
         // After a pause nothing counts as late yet: the messages that came meanwhile still wait in the queues.
-        self.now_ms += step.min(self.shortest_election_timeout_ms() / 2);
+        let step = step.min(self.shortest_election_timeout_ms() / 2);
+        self.now_ms += step;
         self.wall = wall;
+        self.downlink.tick(step);
+        self.excuse_fetching(step);
+        self.tick_backoff();
+        self.queue.on_tick(self.now_ms);
         if self.is_leader() {
             self.tick_leader();
         } else {
@@ -401,6 +408,7 @@ impl Engine for Raft {
     }
 
     fn observe_links(&mut self, links: &dyn Links) {
+        self.downlink.observe(links, self.peers.others.iter().copied());
         self.await_slow_entries(links);
         self.false_alarms.tick(links, self.election_timeout_ms(), self.now_ms);
         if self.false_alarms.doublings() > 0
@@ -498,6 +506,12 @@ impl Engine for Raft {
 
     fn consents(&self) -> Vec<Consent> {
         self.consenting.known.iter().map(|consent| consent.value.clone()).collect()
+    }
+
+    fn learned_timeout_ms(&self) -> Option<u64> {
+        let doublings = self.false_alarms.doublings();
+        (doublings > 0)
+            .then(|| self.roster.configuration.limits.view_change_timeout_ms << doublings)
     }
 
     fn is_ready_to_vote(&self) -> bool {

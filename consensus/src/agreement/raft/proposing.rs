@@ -139,6 +139,7 @@ impl Raft {
             let batch =
                 Batch::new(self.wall, self.marks.is_due(index, self.now_ms), None, requests);
             leadership.proposed.push_back((index, self.now_ms, batch.bytes().len()));
+            self.queue.on_proposed(index, &batch, true, self.now_ms);
             self.append_batch(Arc::new(batch));
             self.checkpoint_lag.on_proposed(index, self.now_ms);
         }
@@ -182,7 +183,9 @@ impl Raft {
     fn worth_a_batch(&self, last: Sequence) -> bool {
         let on_their_way = (self.executed.0 + 1..=last.0).map(Sequence);
         let requests = on_their_way.filter_map(|it| self.log.batch(it)).map(|it| it.requests.len());
-        self.queue.worth_a_batch(requests, self.epochs.last().limits.batch_requests_max)
+        let limits = &self.epochs.last().limits;
+        self.queue.worth_a_batch(requests, limits.batch_requests_max)
+            || self.queue.is_batch_due(limits.in_flight_max, self.now_ms)
     }
 
     /// Notes that the log is decided up to this entry.
@@ -242,7 +245,7 @@ impl Raft {
             self.queue.decided(request, index, self.now_ms, timeout_ms);
         }
         self.marks.on_delivered(index, &batch, self.now_ms);
-        self.queue.sample_demand();
+        self.queue.on_delivered(index, &batch, self.now_ms);
         let epoch = self.delivering;
         if change_of(&batch).is_some() {
             self.delivering = epoch.next();
@@ -253,6 +256,7 @@ impl Raft {
 
     pub(super) fn on_executed(&mut self, height: Sequence) {
         self.executed = self.executed.max(height);
+        self.queue.on_executed(height);
         self.executed_ms = self.now_ms;
         self.log.drop_batches(self.executed, KEPT_BYTES_MAX);
         self.take_waiting();

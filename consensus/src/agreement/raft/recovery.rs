@@ -246,6 +246,7 @@ impl Raft {
             elections: 0,
             terms_in_vain: 0,
             backoff_changed_ms: 0,
+            downlink: Default::default(),
             false_alarms: Default::default(),
             gave_way_in: None,
             persists: 0,

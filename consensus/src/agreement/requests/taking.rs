@@ -22,7 +22,6 @@ impl RequestQueue {
     /// Chooses the requests for one batch and marks them as proposed: one of each client per turn, and at least one if
     /// any may be proposed.
     pub fn take(&mut self, items_max: usize, bytes_max: usize) -> Vec<Arc<SignedRequest>> {
-        self.sample_demand();
         let mut batch = Filling { requests: Vec::new(), items_max, bytes_left: bytes_max };
         let sizes: &[Size] = if self.holds_large {
             &[Size::Small]
@@ -50,17 +49,16 @@ impl RequestQueue {
     }
 
     fn fill(&mut self, batch: &mut Filling, size: Size) {
-        let mut passed_over = Vec::new();
+        let (share, mut passed_over) = (self.share(), Vec::new());
         while batch.requests.len() < batch.items_max
             && let Some((turn, client)) = self.turns.take(size)
         {
-            let shares = Route::ALL.map(|route| self.share(&(client, route)));
             let Some(lane) = self.lanes.get_mut(&client) else { continue };
             lane.queues[size as usize].turn = None;
             let heads = lane.heads(size);
             let is_within_share = |(key, _): &(_, _)| {
                 let route = lane.pending.get(key).map(|pending| Route::of(pending.origin));
-                route.is_some_and(|route| lane.proposed[route as usize] < shares[route as usize])
+                route.is_some_and(|route| lane.proposed[route as usize] < share)
             };
             let Some((key, is_direct)) = heads.into_iter().flatten().find(is_within_share) else {
                 passed_over.extend((heads != [None; 2]).then_some((turn, client)));

@@ -1,13 +1,12 @@
-//! Tests which requests the queue gives out, and how it shares batches out among clients.
+//! Tests which requests the queue gives out.
 
 use super::*;
 use crate::common::message::{Request, RequestBody};
-use crate::common::quorum::Faults;
 use crate::common::types::RequestNumber;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
 
-fn request(client: u8, number: u64, acknowledged: u64) -> Arc<SignedRequest> {
+pub(super) fn request(client: u8, number: u64, acknowledged: u64) -> Arc<SignedRequest> {
     signed(client, number, acknowledged, 1)
 }
 
@@ -33,23 +32,22 @@ fn submit(client: u8, number: u64, acknowledged: u64, operations: Vec<u8>) -> Ar
 }
 
 /// Offers requests of one client, none of which acknowledges another.
-fn ask(queue: &mut RequestQueue, client: u8, numbers: std::ops::RangeInclusive<u64>) {
+pub(super) fn ask(queue: &mut RequestQueue, client: u8, numbers: std::ops::RangeInclusive<u64>) {
     for number in numbers {
         assert_eq!(queue.offer(request(client, number, 0), Origin::Direct, 0), Offered::New);
     }
 }
 
 /// How many of a batch are the client's.
-fn of(taken: &[Arc<SignedRequest>], client: u8) -> usize {
+pub(super) fn of(taken: &[Arc<SignedRequest>], client: u8) -> usize {
     let key = SecretKey::from_seed([client; 32]).public();
     taken.iter().filter(|request| request.key().client == key).count()
 }
 
-fn decide(queue: &mut RequestQueue, batch: &[Arc<SignedRequest>]) {
+pub(super) fn decide(queue: &mut RequestQueue, batch: &[Arc<SignedRequest>]) {
     for request in batch {
         queue.decided(request, Sequence(1), 0, 1_000);
     }
-    queue.sample_demand();
 }
 
 fn numbers(taken: &[Arc<SignedRequest>]) -> Vec<u64> {
@@ -182,38 +180,6 @@ fn one_peer_fills_its_own_quota_only() {
 }
 
 #[test]
-fn a_client_alone_fills_a_batch_though_peers_forward_copies() {
-    let mut queue = RequestQueue::new();
-    for number in 1..=16 {
-        assert_eq!(
-            queue.offer(request(1, number, 0), Origin::Forwarded(ReplicaId(2)), 0),
-            Offered::New
-        );
-    }
-    ask(&mut queue, 1, 17..=256);
-    assert_eq!(queue.take(1_024, 1 << 20).len(), 256);
-}
-
-#[test]
-fn old_requests_that_a_peer_forwards_do_not_reduce_their_clients_share() {
-    for old in [0, 1_000] {
-        let mut queue = RequestQueue::new();
-        for number in 1..=old {
-            let replayed = request(9, 5_000 + number, 4_999 + number);
-            assert_eq!(queue.offer(replayed, Origin::Forwarded(ReplicaId(3)), 0), Offered::New);
-        }
-        for client in [1, 2, 3, 9] {
-            ask(&mut queue, client, 1..=20);
-        }
-        let batch = queue.take(1_024, 1 << 20);
-        let replayed = batch.iter().filter(|request| request.key().number.0 > 5_000).count();
-        assert_eq!([1, 2, 3, 9].map(|client| of(&batch, client)), [20, 20, 20, 20 + replayed]);
-        assert_eq!(replayed, if old == 0 { 0 } else { 5 }, "a quarter of a share");
-        assert_eq!(queue.proposable(), 0);
-    }
-}
-
-#[test]
 fn a_client_whose_lane_is_full_is_named_until_one_of_its_requests_leaves() {
     let mut queue = RequestQueue::new();
     let client = request(1, 1, 0).key().client;
@@ -279,106 +245,6 @@ fn a_client_alone_fills_batches() {
 }
 
 #[test]
-fn a_client_that_floods_gets_a_quarter_of_the_share_of_each_other_client() {
-    let mut queue = RequestQueue::new();
-    ask(&mut queue, 9, 1..=1_000);
-    for client in 1..=3 {
-        ask(&mut queue, client, 1..=20);
-    }
-    let first = queue.take(1_024, 1 << 20);
-    assert_eq!([1, 2, 3, 9].map(|client| of(&first, client)), [20, 20, 20, 5]);
-    assert_eq!(numbers(&first)[..8], [1, 1, 1, 1, 2, 2, 2, 2]);
-    assert_eq!(queue.proposable(), 0, "requests beyond a client's share are not proposable");
-    assert!(queue.take(1_024, 1 << 20).is_empty());
-    // The others' answers are in flight, and they have asked for nothing more yet.
-    decide(&mut queue, &first);
-    let second = queue.take(1_024, 1 << 20);
-    // The others' requests were pending in two of four samples.
-    assert_eq!((second.len(), of(&second, 9)), (3, 3), "the other clients still limit client 9");
-    assert_eq!(numbers(&second), [6, 7, 8], "in order");
-}
-
-#[test]
-fn a_client_that_asks_for_somewhat_more_than_the_others_gets_the_same_share() {
-    for (demand, share) in
-        [(30, 30), (40, 40), (80, 40), (100, 32), (200, 16), (320, 10), (1_000, 10)]
-    {
-        let mut queue = RequestQueue::new();
-        ask(&mut queue, 9, 1..=demand);
-        for client in 1..=3 {
-            ask(&mut queue, client, 1..=40);
-        }
-        let batch = queue.take(1_024, 1 << 20);
-        assert_eq!((of(&batch, 1), of(&batch, 9)), (40, share), "client 9 with {demand} pending");
-        assert_eq!(queue.proposable(), 0);
-    }
-}
-
-#[test]
-fn a_client_that_floods_gets_a_smaller_share_the_busier_the_others_are() {
-    for (others, each, share) in
-        [(1, 1, 8), (1, 8, 7), (4, 4, 6), (4, 8, 3), (64, 1, 2), (9, 16, 4)]
-    {
-        let mut queue = RequestQueue::new();
-        ask(&mut queue, 200, 1..=1_000);
-        for client in 1..=others {
-            ask(&mut queue, client, 1..=each);
-        }
-        let batch = queue.take(1_024, 1 << 20);
-        let seen = (of(&batch, 1) as u64, of(&batch, 200));
-        assert_eq!(seen, (each, share), "beside {others} clients with {each} pending each");
-    }
-}
-
-#[test]
-fn two_clients_that_flood_together_get_no_more_each_than_one_alone() {
-    let mut queue = RequestQueue::new();
-    for client in [8, 9] {
-        ask(&mut queue, client, 1..=1_000);
-    }
-    for client in 1..=3 {
-        ask(&mut queue, client, 1..=20);
-    }
-    let batch = queue.take(1_024, 1 << 20);
-    assert_eq!([1, 2, 3, 8, 9].map(|client| of(&batch, client)), [20, 20, 20, 5, 5]);
-}
-
-#[test]
-fn clients_that_all_ask_for_much_are_not_limited() {
-    let mut queue = RequestQueue::new();
-    for client in 1..=4 {
-        ask(&mut queue, client, 1..=256);
-    }
-    assert_eq!(queue.take(1_024, 1 << 20).len(), 1_024);
-}
-
-#[test]
-fn a_client_is_no_longer_limited_once_the_others_are_gone_for_some_batches() {
-    let mut queue = RequestQueue::new();
-    ask(&mut queue, 1, 1..=1);
-    ask(&mut queue, 9, 1..=1_000);
-    // Each batch gives two samples, and two generations of them are kept.
-    for _ in 0..share::SAMPLES_MAX {
-        let batch = queue.take(1_024, 1 << 20);
-        assert_eq!(of(&batch, 9), share::SHARE_MIN);
-        decide(&mut queue, &batch);
-    }
-    let rest = 1_000 - share::SAMPLES_MAX * share::SHARE_MIN;
-    assert_eq!(queue.take(1_024, 1 << 20).len(), rest);
-}
-
-#[test]
-fn in_a_large_cluster_a_share_grows_with_the_number_of_replicas() {
-    for (replicas, expected) in [(4, 8), (16, 8), (31, 248)] {
-        let mut queue = RequestQueue::new();
-        queue.fit_shares(Faults::Byzantine.of(replicas));
-        ask(&mut queue, 1, 1..=1);
-        ask(&mut queue, 9, 1..=300);
-        assert_eq!(of(&queue.take(1_024, 1 << 20), 9), expected, "{replicas} replicas");
-    }
-}
-
-#[test]
 fn clients_keep_their_order_when_each_view_has_one_small_batch() {
     let mut queue = RequestQueue::new();
     for client in 1..=3 {
@@ -409,19 +275,6 @@ fn replayed_requests_do_not_starve_their_client_when_each_view_has_one_small_bat
         queue.restart(true);
     }
     assert_eq!(served, [1, 9]);
-}
-
-#[test]
-fn a_new_view_counts_shares_anew() {
-    let mut queue = RequestQueue::new();
-    ask(&mut queue, 1, 1..=20);
-    ask(&mut queue, 9, 1..=100);
-    assert_eq!(queue.take(1_024, 1 << 20).len(), 28);
-    queue.restart(true);
-    queue.mark_proposed(&request(9, 1, 0));
-    let again = queue.take(1_024, 1 << 20);
-    assert_eq!((of(&again, 1), of(&again, 9)), (20, 7));
-    assert_eq!((queue.unproposed(), queue.proposable()), (92, 0));
 }
 
 #[test]

@@ -5,7 +5,7 @@ use super::message::{Message, PRECOMMIT};
 use super::own_votes::NewestVotes;
 use super::record::Position;
 use crate::agreement::byzantine::message::{Decided, Report};
-use crate::agreement::byzantine::{Core, EpochStart, Hooks, Laggard};
+use crate::agreement::byzantine::{Core, EpochStart, Hooks, Laggard, PATIENCE_MS_MAX};
 use crate::agreement::checkpoint_lag::CheckpointLag;
 use crate::agreement::engine::{Committed, Reject};
 use crate::agreement::requests::Pace;
@@ -47,6 +47,12 @@ impl Hooks for Tendermint {
 
     fn rollback_in_commits(&self, certificate: &CommitCertificate) -> Option<String> {
         self.rollback_in(PRECOMMIT, &certificate.statement, &certificate.commits)
+    }
+
+    /// This replica needs the batches of f liars before its turn, unless its turns are skipped already.
+    fn patience_ms(&self, is_far_behind: bool) -> u64 {
+        let brief_ms = self.core.base_timeout_ms() / 4 / self.core.sizes().f().max(1) as u64;
+        if is_far_behind { PATIENCE_MS_MAX } else { brief_ms.min(PATIENCE_MS_MAX) }
     }
 
     fn fetch_batches(&mut self) {

@@ -117,6 +117,11 @@ impl Tendermint {
         height.tally.insert(proposer, PROPOSAL, proposal.vote, height.round.number);
         height.offer_batch(&proposal.batch);
         if round == height.round.number {
+            // Every replica times every block, or the share would adapt n times more slowly.
+            let is_own = proposer == self.core.id && proposal.polka.is_none();
+            // Another's proposal left at about the time when this replica began to wait for it.
+            let left_ms = height.round.propose_ms.filter(|_| !is_own).unwrap_or(self.core.now_ms);
+            self.core.queue.on_proposed(height.number, &proposal.batch, is_own, left_ms);
             height.round.proposal = Some(proposal.clone());
         }
         if height.proposals.get(&proposer).is_none_or(|known| known.vote.statement.view < round) {

@@ -16,6 +16,7 @@ use conclave_sim::plan::members::Changes;
 use conclave_sim::plan::pruning::Pruning;
 use conclave_sim::plan::short::Length;
 use conclave_sim::plan::slow_links::SlowLinks;
+use conclave_sim::plan::unequal::Unequal;
 use conclave_sim::plan::{Attackers, Options, Plan, StoryChoice, protocol_arguments};
 use conclave_sim::run;
 use conclave_sim::scenario;
@@ -25,6 +26,23 @@ use indicatif::{ProgressBar, ProgressStyle};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
+
+/// The options that a run with colluders or unequal parties would ignore.
+const OF_USUAL_RUNS: [&str; 13] = [
+    "replicas",
+    "attack",
+    "calm",
+    "hasty",
+    "story",
+    "changes",
+    "wish",
+    "pruning",
+    "coordination",
+    "application",
+    "slow_links",
+    "length",
+    "independent",
+];
 
 /// With the system's allocator a quarter of a simulation's time goes into short-lived allocations.
 #[cfg(feature = "jemalloc")]
@@ -202,12 +220,12 @@ struct Setting {
         long,
         value_name = "COUNT",
         value_parser = clap::value_parser!(u16).range(2..=3),
-        conflicts_with_all = [
-            "replicas", "attack", "calm", "hasty", "story", "changes", "wish", "pruning", "coordination", "application",
-            "slow_links", "length", "independent",
-        ]
+        conflicts_with_all = OF_USUAL_RUNS
     )]
     colluders: Option<u16>,
+    /// Lets clients or members be unequal, in place of all other faults
+    #[arg(long, value_enum, value_name = "SITUATION", conflicts_with_all = OF_USUAL_RUNS, conflicts_with = "colluders")]
+    unequal: Option<Unequal>,
     /// A mistake to make in the product; `conclave-sim mutants` tries all
     #[arg(long, value_name = "NAME", value_parser = mistake)]
     mistake: Option<&'static Mistake>,
@@ -234,6 +252,7 @@ impl Setting {
             coordination,
             application: self.application.clone(),
             slow_links: self.slow_links,
+            unequal: self.unequal,
             length: self.length,
             independent: self.independent,
             colluders: self.colluders,
@@ -264,7 +283,8 @@ impl Setting {
         let application =
             self.application.as_ref().map_or(String::new(), |it| format!(" --application {it:?}"));
         format!(
-            "{protocol}{replicas}{attack}{calm}{hasty}{story}{changes}{wish}{pruning}{coordination}{application}{independent}{}{}{mistake}",
+            "{protocol}{replicas}{attack}{calm}{hasty}{story}{changes}{wish}{pruning}{coordination}{application}{independent}{}{}{}{mistake}",
+            Unequal::arguments(self.unequal),
             self.slow_links.arguments(),
             self.length.arguments()
         )

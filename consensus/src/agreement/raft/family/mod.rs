@@ -37,7 +37,7 @@ use crate::common::membership::{Member, Membership};
 use crate::common::message::LedgerTip;
 use crate::common::types::{ClientId, ReplicaId, Sequence, SessionId, Term, Timestamp};
 use crate::common::version::Consent;
-use conclave_crypto::versions::Feature;
+use conclave_crypto::versions::{Capability, Feature};
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
@@ -189,6 +189,10 @@ impl Engine for Family {
         }
     }
 
+    fn capability(message: &Message) -> Option<Capability> {
+        Raft::capability(message.core()?)
+    }
+
     fn feature(message: &Message) -> Option<Feature> {
         message.core()?.feature()
     }
@@ -222,6 +226,10 @@ impl Engine for Family {
 
     fn consents(&self) -> Vec<Consent> {
         self.raft.consents()
+    }
+
+    fn learned_timeout_ms(&self) -> Option<u64> {
+        self.raft.learned_timeout_ms()
     }
 
     fn is_ready_to_vote(&self) -> bool {

@@ -1,0 +1,57 @@
+//! Decides whether fetches wait for the bytes that are arriving.
+//!
+//! On a slow link they should: the bytes are probably the batch that is missing, and a copy would only delay it. But a liar can
+//! send bytes that never become a batch. So the wait for the next delivery has a bound, and a short one wherever the delay could
+//! be held against a correct leader. Otherwise liars could raise the learned timeout.
+
+use super::{Core, Hooks};
+use crate::common::types::Sequence;
+use conclave_crypto::mistake;
+
+/// The longest wait for bytes without a delivery. The largest value takes nine seconds at 1 Mbit/s.
+pub(crate) const PATIENCE_MS_MAX: u64 = 15_000;
+
+/// A link counts as slow for this long after it was last busy. Milliseconds.
+const SLOW_LINK_MS: u64 = 2_000;
+
+#[derive(Default)]
+pub(super) struct Patience {
+    /// For how long the link has been occupied since the height `delivered` was.
+    waited_ms: u64,
+    delivered: Sequence,
+    slow_until_ms: u64,
+    /// Whether this replica was more than n blocks behind f+1 peers, and has not reached them since.
+    is_far_behind: bool,
+    /// Whether the link is slow, and this replica can afford to wait for it.
+    pub(super) holds: bool,
+}
+
+impl<E: Hooks> Core<E> {
+    pub(super) fn tick_patience(engine: &mut E, step_ms: u64) {
+        let core = engine.core_mut();
+        let (lag, n) =
+            (core.reported_height().0.saturating_sub(core.delivered.0), core.sizes().n());
+        let (is_occupied, patience) = (core.is_link_occupied(), &mut core.patience);
+        patience.is_far_behind = lag > if patience.is_far_behind { 0 } else { n as u64 };
+        if std::mem::replace(&mut patience.delivered, core.delivered) != core.delivered {
+            patience.waited_ms = 0;
+        } else if is_occupied {
+            patience.waited_ms += step_ms;
+        }
+        if core.downlink.is_busy() && !mistake!("fetch-ignores-arriving-bytes") {
+            patience.slow_until_ms = core.now_ms + SLOW_LINK_MS;
+        }
+        let Patience { waited_ms, slow_until_ms, is_far_behind, .. } = *patience;
+        engine.core_mut().patience.holds = core.now_ms < slow_until_ms
+            && (waited_ms < engine.patience_ms(is_far_behind)
+                || mistake!("endless-bytes-are-awaited"));
+    }
+
+    /// The height that f+1 voters have lately reported.
+    fn reported_height(&self) -> Sequence {
+        let reports = self.membership.ids().filter_map(|id| self.recent_report(id));
+        let mut heights = Vec::from_iter(reports.map(|report| report.decided));
+        heights.sort_unstable();
+        heights.into_iter().nth_back(self.sizes().f()).unwrap_or_default()
+    }
+}

@@ -1,0 +1,87 @@
+//! The mistakes that only unequal clients and members show.
+
+use super::{Mistake, SEED, Shape, mistake};
+use crate::plan::unequal::Unequal::{
+    self, Calls, Clients, Drip, Junk, Pauses, SlowMember, SlowPeer,
+};
+use crate::world::unequal::{RETURNS_QUICKLY, SHARES_OVERLOAD, TIMEOUTS_RECOVER, USES_CAPACITY};
+use conclave_config::Protocol;
+
+const fn of(unequal: Unequal) -> Shape {
+    Shape { unequal: Some(unequal), ..SEED }
+}
+
+pub(super) const ALL: &[Mistake] = &[
+    mistake(
+        "share-falls-without-delay",
+        "a second client limits a busy one although batches are on time",
+        &[USES_CAPACITY],
+        &[of(Clients)],
+    ),
+    mistake(
+        "share-never-rises",
+        "a busy client stays limited after an overload",
+        &[USES_CAPACITY],
+        &[of(Clients)],
+    ),
+    mistake(
+        "share-never-falls",
+        "a busy client queues as much work as it likes",
+        &[SHARES_OVERLOAD],
+        &[of(Clients)],
+    ),
+    mistake(
+        "batch-waits-to-grow",
+        "between distant hosts a batch waits until it equals those in flight",
+        &[USES_CAPACITY],
+        &[of(Clients)],
+    ),
+    mistake(
+        "small-batches-under-overload",
+        "batches leave by the clock although the ledger is behind",
+        &[SHARES_OVERLOAD, USES_CAPACITY],
+        &[of(Calls)],
+    ),
+    mistake(
+        "fetch-ignores-arriving-bytes",
+        "the next peer is asked while the first is still sending",
+        &[RETURNS_QUICKLY],
+        &[of(SlowMember)],
+    ),
+    mistake(
+        "overtaken-proposal-dropped",
+        "a proposal that arrives after its COMMITs is dropped, and then fetched",
+        &[RETURNS_QUICKLY],
+        &[of(SlowMember)],
+    ),
+    mistake(
+        "slow-peer-has-no-rival",
+        "a member with a fast link stays with a slow peer",
+        &[RETURNS_QUICKLY],
+        &[of(SlowPeer)],
+    ),
+    mistake(
+        "dripped-bytes-buy-time",
+        "a peer that drips bytes is waited for like one that sends",
+        &[RETURNS_QUICKLY],
+        &[of(Drip)],
+    ),
+    mistake(
+        "endless-bytes-are-awaited",
+        "fetches wait for as long as a liar sends bytes",
+        &[RETURNS_QUICKLY],
+        &[of(Junk)],
+    ),
+    mistake(
+        "timeout-outlasts-its-cause",
+        "after an outage the timeout falls as slowly as after a slow transfer",
+        &[TIMEOUTS_RECOVER],
+        &[of(Pauses)],
+    ),
+    mistake(
+        "raft-pauses-are-remembered",
+        "pauses of the leader lengthen the election timeout for minutes",
+        &[TIMEOUTS_RECOVER],
+        &[Shape { protocol: Protocol::Raft, ..of(Pauses) }],
+    ),
+];

@@ -1,0 +1,147 @@
+//! The plans in which clients or members are unequal, and nothing else is wrong. Their limits and times are those of real clusters.
+
+use super::coordination::Coordination;
+use super::members::Changes;
+use super::pruning::Pruning;
+use super::short::Length;
+use super::slow_links::SlowLinks;
+use super::{Attackers, Fault, Options, Plan};
+use crate::client::{Habit, Load};
+use crate::fabric::Conditions;
+use crate::random::Random;
+use clap::ValueEnum;
+use conclave_config::Protocol;
+use conclave_consensus::common::membership::Limits;
+
+/// In a mixed hunt, one seed in this many is such a run.
+const EVERY: u64 = 80;
+
+pub(crate) const SECOND: u64 = 1_000_000;
+
+/// The time from any host to any other where clients are unequal, microseconds.
+pub(crate) const DELAY: u64 = 25_000;
+
+/// Until then execution is too slow for the busy client.
+pub(crate) const OVERLOAD_ENDS: u64 = 4 * SECOND;
+
+/// The link of the slow member, and the bytes that a client writes in a second.
+pub(crate) const SLOW_BYTES_PER_MS: u64 = 250;
+const WRITTEN_BYTES: u64 = 50_000;
+
+/// When a member leaves, and when it returns.
+const LEAVES: u64 = 2 * SECOND;
+pub(crate) const RETURNS: u64 = 22 * SECOND;
+
+/// The situation of a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Unequal {
+    /// A busy and an occasional client on distant hosts; at first each request is expensive
+    Clients,
+    /// The same, and at first each block is expensive
+    Calls,
+    /// A member on a slow link is away, and returns under load
+    SlowMember,
+    /// Another member returns, and may ask the slow one for its blocks
+    SlowPeer,
+    /// A member returns to an idle cluster, and a peer drips a frame that never ends
+    Drip,
+    /// The same, and the frame comes as quickly as over a slow link
+    Junk,
+    /// One member after the other is paused
+    Pauses,
+}
+
+impl Unequal {
+    /// Whether this can occur with this protocol. With Raft nobody lies, and a follower fetches from its leader.
+    #[must_use]
+    pub fn occurs_with(self, protocol: Protocol) -> bool {
+        protocol != Protocol::Raft || !matches!(self, Self::SlowPeer | Self::Drip | Self::Junk)
+    }
+
+    /// The command-line arguments that ask for this.
+    #[must_use]
+    pub fn arguments(choice: Option<Self>) -> String {
+        let value = choice.and_then(|it| it.to_possible_value());
+        value.map_or(String::new(), |it| format!(" --unequal {}", it.get_name()))
+    }
+}
+
+/// The plan of a seed, if it is such a run.
+pub(super) fn draw(seed: u64, given: &Options) -> Option<Plan> {
+    let is_drawn = seed % EVERY == 5
+        && given.length == Length::Mixed
+        && given.slow_links == SlowLinks::Random
+        && !(given.excludes_slow_links()
+            || given.calm
+            || given.independent
+            || given.replicas.is_some())
+        && !matches!(given.attackers, Attackers::Named(_));
+    let all = Vec::from_iter(
+        Unequal::value_variants().iter().copied().filter(|it| it.occurs_with(given.protocol)),
+    );
+    let unequal = given.unequal.or(is_drawn.then(|| all[(seed / EVERY) as usize % all.len()]))?;
+    let options = Options {
+        attackers: Attackers::None,
+        replicas: Some(if given.protocol == Protocol::Raft { 3 } else { 4 }),
+        calm: true,
+        changes: Changes::Never,
+        pruning: Pruning::Never,
+        coordination: Coordination::Never,
+        length: Length::Short,
+        ..given.clone()
+    };
+    let mut plan = Plan::basic(seed, &options);
+    (plan.unequal, plan.limits, plan.tick) = (Some(unequal), Limits::default(), 10_000);
+    (plan.conditions, plan.far, plan.rests) = (Conditions::GOOD, Vec::new(), false);
+    plan.faults.clear();
+    plan.speeds.iter_mut().for_each(|speed| (speed.checkpoint, speed.sync) = (0, (100, 1_000)));
+    add_load(&mut plan, unequal, &mut Random::new(seed ^ u64::from_le_bytes(*b"unequal ")));
+    Some(plan)
+}
+
+fn add_load(plan: &mut Plan, unequal: Unequal, random: &mut Random) {
+    let steady = |requests, pause, outstanding, value_bytes| Habit {
+        requests,
+        outstanding,
+        pause: (pause, pause),
+        keys: 1 << 20,
+        life: u64::MAX,
+        quorum_reads: false,
+        stale_reads: false,
+        load: Load { value_bytes, ..Load::default() },
+    };
+    let absence = (LEAVES, Fault::Stop { id: plan.n - 1, down: RETURNS - LEAVES });
+    match unequal {
+        Unequal::Clients | Unequal::Calls => {
+            plan.conditions.delay = (DELAY, DELAY);
+            plan.clients = vec![
+                steady(1_200, 4_000, 48, 0),
+                steady(30, random.between(200, 260) * 1_000, 1, 0),
+            ];
+            plan.heal_at = 2 * OVERLOAD_ENDS;
+        }
+        Unequal::SlowMember | Unequal::SlowPeer => {
+            let bytes = random.between(20_000, 40_000);
+            let pause = bytes * SECOND / WRITTEN_BYTES;
+            let seconds = if unequal == Unequal::SlowMember { 20 } else { 13 };
+            (plan.heal_at, plan.tick) = (RETURNS + seconds * SECOND, 20_000);
+            plan.clients = vec![steady(plan.heal_at / pause, pause, 8, bytes as usize)];
+            plan.faults.push(absence);
+        }
+        Unequal::Drip | Unequal::Junk => {
+            let seconds = if unequal == Unequal::Junk { 18 } else { 3 };
+            (plan.heal_at, plan.tick) = (RETURNS + seconds * SECOND, 20_000);
+            plan.clients = vec![steady(14, SECOND / 3, 1, 0)];
+            plan.faults.push(absence);
+        }
+        Unequal::Pauses => {
+            let length = random.between(3 * SECOND, 4 * SECOND);
+            let pause = |turn| {
+                (SECOND + u64::from(turn) * length, Fault::Pause { id: turn % plan.n, length })
+            };
+            plan.faults = (0..6).map(pause).collect();
+            (plan.heal_at, plan.tick) = (7 * length + 15 * SECOND, 20_000);
+            plan.clients = vec![steady(12 * length / SECOND, SECOND / 2, 12, 0)];
+        }
+    }
+}

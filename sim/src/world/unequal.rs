@@ -1,0 +1,109 @@
+//! The properties of runs with unequal clients or members.
+
+use super::World;
+use super::slow_links::JUNK_RATES;
+use crate::engine::Simulated;
+use crate::node::ExecutionCost;
+use crate::plan::unequal::{DELAY, OVERLOAD_ENDS, RETURNS, SECOND, SLOW_BYTES_PER_MS, Unequal};
+use conclave_config::Protocol;
+use std::ops::Range;
+
+/// The names of the properties.
+pub(crate) const USES_CAPACITY: &str = "no request waits while the cluster has capacity";
+pub(crate) const SHARES_OVERLOAD: &str = "a busy client delays others only briefly";
+pub(crate) const RETURNS_QUICKLY: &str = "a member catches up as fast as its link allows";
+pub(crate) const TIMEOUTS_RECOVER: &str = "timeouts return to normal";
+
+/// The most blocks by which a member that has caught up is behind.
+const LAG_MAX: u64 = 4;
+
+impl<E: Simulated> World<E> {
+    /// Makes execution or a link slow.
+    pub(super) fn prepare_unequal(&mut self) {
+        let (last, until) = (usize::from(self.fabric.n) - 1, OVERLOAD_ENDS);
+        let mut set_cost = |cost| self.nodes.iter_mut().for_each(|node| node.execution = cost);
+        match self.unequal {
+            Some(Unequal::Clients) => set_cost(ExecutionCost { request: 12_000, block: 0, until }),
+            Some(Unequal::Calls) => set_cost(ExecutionCost { request: 0, block: 100_000, until }),
+            Some(Unequal::SlowMember) => self.fabric.limit_link(None, last, SLOW_BYTES_PER_MS),
+            Some(Unequal::SlowPeer) => {
+                let peer = self.fabric.random.between(1, 2) as usize;
+                self.fabric.limit_link(Some(peer), last, SLOW_BYTES_PER_MS / 4);
+            }
+            Some(Unequal::Drip) => self.fabric.junk = [(1, JUNK_RATES[0])].into(),
+            Some(Unequal::Junk) => self.fabric.junk = [(1, JUNK_RATES[1])].into(),
+            Some(Unequal::Pauses) | None => {}
+        }
+    }
+
+    /// Judges the run when its load or its faults end.
+    pub(super) fn judge_unequal(&mut self) {
+        match self.unequal {
+            Some(Unequal::Clients | Unequal::Calls) => self.judge_waits(),
+            Some(Unequal::SlowMember | Unequal::SlowPeer | Unequal::Drip | Unequal::Junk) => {
+                self.judge_return()
+            }
+            Some(Unequal::Pauses) => {
+                let (learned_ms, base_ms) = (self.learned_timeout_ms(), self.timeout() / 1000);
+                self.expect_at_most(TIMEOUTS_RECOVER, "the timeout in ms", learned_ms, base_ms);
+            }
+            None => {}
+        }
+    }
+
+    fn judge_waits(&mut self) {
+        // In tenths of a message's time. A request may just miss a height of Tendermint.
+        let tenths = match E::PROTOCOL {
+            Protocol::Raft => 45,
+            Protocol::Pbft => 57,
+            Protocol::Tendermint => 75,
+        };
+        let busy_ms =
+            self.median_wait_ms(0, OVERLOAD_ENDS + 3 * SECOND / 2..self.fabric.now - SECOND);
+        self.expect_at_most(
+            USES_CAPACITY,
+            "the busy client's median in ms",
+            busy_ms,
+            tenths * DELAY / 10_000,
+        );
+        let other_ms = self.median_wait_ms(1, 2 * SECOND..OVERLOAD_ENDS);
+        self.expect_at_most(SHARES_OVERLOAD, "the other's median in ms", other_ms, 380);
+    }
+
+    fn median_wait_ms(&self, client: u16, called: Range<u64>) -> u64 {
+        let all = self
+            .history
+            .operations
+            .iter()
+            .filter(|it| it.client == client && called.contains(&it.called));
+        let mut waits = Vec::from_iter(
+            all.map(|it| it.returned.as_ref().map_or(self.fabric.now, |(at, _)| *at) - it.called),
+        );
+        waits.sort_unstable();
+        // A client that made no request has waited all the time.
+        waits.get(waits.len() / 2).map_or(called.end - called.start, |it| *it) / 1000
+    }
+
+    fn judge_return(&mut self) {
+        let heights = self
+            .nodes
+            .iter()
+            .map(|node| node.process.as_ref().map_or(0, |it| it.ledger.executor().height().0));
+        let (top, own) = heights.fold((0, 0), |(top, _), height| (height.max(top), height));
+        let what = format!("the lag {} s after the return", (self.fabric.now - RETURNS) / SECOND);
+        self.expect_at_most(RETURNS_QUICKLY, &what, top - own, LAG_MAX);
+        if self.unequal == Some(Unequal::SlowMember) {
+            // Each block comes once, and those that are proposed while it catches up come again.
+            let frames = self.fabric.large_frames;
+            self.expect_at_most(RETURNS_QUICKLY, "the blocks on its link", frames, top * 3 / 2);
+        }
+    }
+
+    fn expect_at_most(&mut self, property: &'static str, what: &str, found: u64, most: u64) {
+        let text = format!("{what}: {found}, of at most {most}");
+        self.fabric.trace.line(self.fabric.now, format_args!("{text}"));
+        if found > most {
+            self.report(property, text);
+        }
+    }
+}
