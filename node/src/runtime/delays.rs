@@ -21,6 +21,8 @@ pub(crate) struct Delays {
     pub(crate) learned_timeout_ms: Option<u64>,
     /// The slowest recent transfer to each peer for which one took longer than the view-change timeout.
     pub(crate) slow_transfers: BTreeMap<ReplicaId, Transfer>,
+    /// The peers for whose links batches have lately had to queue.
+    pub(crate) saturated_links: BTreeMap<ReplicaId, Transfer>,
 }
 
 impl Delays {

@@ -216,6 +216,7 @@ impl<E: Engine + 'static> ReplicaThread<E> {
         );
         delays.learned_timeout_ms = self.host.engine().learned_timeout_ms();
         delays.slow_transfers = self.mesh.slow_transfers(timeout_ms, now);
+        delays.saturated_links = self.mesh.saturated_links(now);
         self.metrics.stalled.set(gauge(delays.stalled.unwrap_or_default().as_secs()));
         self.metrics
             .timeout_factor

@@ -309,6 +309,7 @@ impl Shared {
             delays.stalled.map(|it| u64::try_from(it.as_millis()).unwrap_or(u64::MAX));
         details.learned_timeout_ms = delays.learned_timeout_ms;
         details.slow_transfers.clone_from(&delays.slow_transfers);
+        details.saturated_links.clone_from(&delays.saturated_links);
         drop(delays);
         details.last_suspicion = self.engine().suspicion.map(|suspicion| LastSuspicion {
             reason: suspicion.reason.name().to_owned(),

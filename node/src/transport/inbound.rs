@@ -4,7 +4,7 @@
 //! another client's frame is waiting for.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -243,6 +243,8 @@ pub(super) struct FrameReader {
     prepaid: Option<Prepaid>,
     /// Complete frames that are not paid for yet.
     unpaid: Vec<Bytes>,
+    /// Gets the bytes that were read since the stream last paused between two frames.
+    pub(super) arriving: Option<Arc<AtomicU64>>,
 }
 
 impl FrameReader {
@@ -262,6 +264,7 @@ impl FrameReader {
             pieces: vec![Bytes::new(); PIECES],
             prepaid: None,
             unpaid: Vec::new(),
+            arriving: None,
         }
     }
 
@@ -336,6 +339,10 @@ impl FrameReader {
         let pushed = self.assembler.push(pieces, &mut self.unpaid);
         // Frees the packets' memory at once.
         pieces.fill(Bytes::new());
+        if let Some(arriving) = &self.arriving {
+            let sum = arriving.load(Ordering::Relaxed) + bytes as u64;
+            arriving.store(if self.assembler.is_partial() { sum } else { 0 }, Ordering::Relaxed);
+        }
         self.traffic.bytes_received.add(bytes as u64);
         self.traffic.heard();
         self.traffic.frames_received.add(self.unpaid.len() as u64);

@@ -441,10 +441,26 @@ impl PeerMeshHandle {
         least_ms: u64,
         now: Instant,
     ) -> BTreeMap<ReplicaId, Transfer> {
+        self.of_each(|live| live.transfers.slowest(now).filter(|it| it.took_ms > least_ms))
+    }
+
+    /// The peers for whose links batches have lately had to queue, each with the bytes that its link carried and their time.
+    pub(crate) fn saturated_links(&self, now: Instant) -> BTreeMap<ReplicaId, Transfer> {
+        self.of_each(|live| live.transfers.saturation(now))
+    }
+
+    fn of_each<T>(&self, figure: impl Fn(&Live) -> Option<T>) -> BTreeMap<ReplicaId, T> {
         let members = self.0.members.read();
-        let slowest = |member: &Member| member.live.lock().as_ref()?.transfers.slowest(now);
-        let transfers = members.iter().filter_map(|(id, member)| Some((*id, slowest(member)?)));
-        transfers.filter(|(_, transfer)| transfer.took_ms > least_ms).collect()
+        members
+            .iter()
+            .filter_map(|(id, it)| Some((*id, figure(it.live.lock().as_ref()?)?)))
+            .collect()
+    }
+
+    /// A figure of the connection to this peer, or the default without one.
+    fn of_peer<T: Default>(&self, peer: ReplicaId, figure: impl FnOnce(&Live) -> T) -> T {
+        let members = self.0.members.read();
+        members.get(&peer).and_then(|it| it.live.lock().as_ref().map(figure)).unwrap_or_default()
     }
 }
 
@@ -454,9 +470,15 @@ impl Links for PeerMeshHandle {
     }
 
     fn is_in_flight(&self, peer: ReplicaId, payload: &Payload) -> bool {
-        let members = self.0.members.read();
-        let live = members.get(&peer).map(|member| member.live.lock());
-        live.is_some_and(|live| live.as_ref().is_some_and(|it| it.in_flight.contains(payload)))
+        self.of_peer(peer, |live| live.in_flight.contains(payload))
+    }
+
+    fn arriving_bytes(&self, peer: ReplicaId) -> u64 {
+        self.of_peer(peer, |live| live.transfers.arriving.load(Ordering::Relaxed))
+    }
+
+    fn round_trip_ms(&self, peer: ReplicaId) -> u64 {
+        self.of_peer(peer, |live| live.transfers.round_trip_ms())
     }
 }
 

@@ -192,6 +192,9 @@ pub struct StatusDetails {
     pub long_key_bytes: Option<u64>,
     /// Whether it holds only what it has computed itself, and so takes no state from its peers.
     pub independent: bool,
+    /// The peers for whose links batches have lately had to queue, each with the bytes that its link carried and their time.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub saturated_links: BTreeMap<ReplicaId, Transfer>,
 }
 
 /// One frame's way to a peer.

@@ -153,11 +153,13 @@ struct Inbound {
     member: Arc<Member>,
     key: PublicKey,
     current: Arc<AtomicBool>,
+    connection: Connection,
+    transfers: Transfers,
 }
 
 /// Delivers the frames of one stream to the sink.
 async fn read(inbound: Inbound, class: Class, stream: RecvStream) -> Outcome {
-    let Inbound { mesh, member, key, current } = inbound;
+    let Inbound { mesh, member, key, current, connection, transfers } = inbound;
     let mut reader = FrameReader::new(
         stream,
         mesh.limits.class(class).frame_max,
@@ -165,7 +167,9 @@ async fn read(inbound: Inbound, class: Class, stream: RecvStream) -> Outcome {
         member.pools[class.index()].clone(),
         &member.traffic,
     );
+    reader.arriving = (class == Class::Body).then(|| Arc::clone(&transfers.arriving));
     loop {
+        transfers.set_round_trip(connection.rtt());
         mesh.abuse_budget.regained(&key).await;
         match reader.next().await {
             Ok(delivery) if current.load(Ordering::Acquire) => {
@@ -186,6 +190,7 @@ struct LiveConnection<'a> {
     key: PublicKey,
     generation: u64,
     lanes: [Arc<Lane>; 3],
+    transfers: Transfers,
     current: Arc<AtomicBool>,
 }
 
@@ -210,6 +215,7 @@ impl<'a> LiveConnection<'a> {
             key,
             generation: mesh.generations.fetch_add(1, Ordering::Relaxed),
             lanes: member.lanes(mesh),
+            transfers: Transfers::default(),
             current: Arc::new(AtomicBool::new(true)),
         };
         let (address, version) =
@@ -221,7 +227,7 @@ impl<'a> LiveConnection<'a> {
             connection: up.connection.clone(),
             lanes: up.lanes.clone(),
             in_flight: InFlight::default(),
-            transfers: Transfers::default(),
+            transfers: up.transfers.clone(),
             current: Arc::clone(&up.current),
         };
         let older = member.live.lock().replace(live);
@@ -250,6 +256,8 @@ impl<'a> LiveConnection<'a> {
             member: Arc::clone(self.member),
             key: self.key,
             current: Arc::clone(&self.current),
+            connection: self.connection.clone(),
+            transfers: self.transfers.clone(),
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Findings about links that are too slow for the values that cross them.
 
 use conclave_client_lib::client::DetailedStatus;
+use conclave_consensus::agreement::engine::ReplicaRole;
 use conclave_consensus::clients::frames::client_wire::Transfer;
 
 use super::{Cluster, Finding, Severity, name, names};
@@ -30,19 +31,50 @@ pub(super) fn slow(cluster: &Cluster<'_>) -> Option<Finding> {
     })
 }
 
+/// Reports a leader that reaches no quorum without a saturated link. The replicas do not replace it: they cannot tell it from a
+/// client that sends more than any leader's link carries.
+pub(super) fn slow_leader(cluster: &Cluster<'_>) -> Option<Finding> {
+    cluster.rows.iter().find_map(|row| {
+        let engine = &row.replica.status.as_ref().ok()?.engine;
+        let moving = if engine.has_role(ReplicaRole::Primary) {
+            "stop it, wait until a write succeeds, and start it again"
+        } else if engine.has_role(ReplicaRole::Leader) {
+            "run `conclave-node transfer-leadership`"
+        } else {
+            return None;
+        };
+        let links = &row.details.as_ref()?.saturated_links;
+        let voters = links.keys().filter(|id| cluster.row(**id).is_some()).count();
+        let rates = links.values().map(|it| it.bytes as f64 / 125.0 / it.took_ms.max(1) as f64);
+        (cluster.rows.len() - voters < cluster.sizes.quorum()).then(|| Finding {
+            severity: Severity::Notice,
+            condition: "slow-leader",
+            problem: format!(
+                "Writes wait for the link of {}, which leads and sends its batches at {:.1} Mbit/s.",
+                name(row),
+                rates.sum::<f64>()
+            ),
+            advice: format!("If the others have better links, its operator can move the lead: {moving}."),
+        })
+    })
+}
+
 /// Reports that f+1 replicas have learned a longer timeout than the cluster's.
 pub(super) fn learned_timeout(cluster: &Cluster<'_>) -> Option<Finding> {
     let learned_ms = learned_timeout_ms(cluster)?;
+    // An outage doubles the timeout for as long as it lasts, so its value is no advice.
+    let remedy = if slowest_transfer(cluster).is_some() {
+        raise_timeout(cluster)
+    } else {
+        "let an owner double `view_change_timeout_ms` with `conclave propose limit`.".to_owned()
+    };
     Some(Finding {
         severity: Severity::Notice,
         condition: "timeout-grown",
         problem: format!(
             "Correct leaders have missed the view-change timeout, so the replicas now wait for {learned_ms} ms."
         ),
-        advice: format!(
-            "That falls again by itself. If it keeps growing back, {}",
-            raise_timeout(cluster)
-        ),
+        advice: format!("That falls again by itself. If it keeps growing back, {remedy}"),
     })
 }
 
@@ -61,7 +93,7 @@ fn learned_timeout_ms(cluster: &Cluster<'_>) -> Option<u64> {
 
 /// Names one timeout for both findings, so that they do not contradict each other.
 fn raise_timeout(cluster: &Cluster<'_>) -> String {
-    let needed_ms = slowest_transfer(cluster).map(|it| it.took_ms).max(learned_timeout_ms(cluster));
+    let needed_ms = slowest_transfer(cluster).map(|it| it.took_ms);
     let timeout_ms =
         needed_ms.unwrap_or_default().min(ADVISED_TIMEOUT_MAX_MS).next_multiple_of(1000);
     format!(
@@ -95,5 +127,19 @@ mod tests {
         let (conditions, text) = found(&rows);
         assert_eq!(conditions, ["stalled", "timeout-grown"]);
         assert!(text.contains("for 12 s") && text.contains("wait for 4000 ms"), "{text}");
+        assert!(!text.contains("=4000"), "an outage says nothing about the right limit: {text}");
+    }
+
+    #[test]
+    fn a_leader_is_slow_only_if_every_quorum_needs_a_saturated_link() {
+        let mut rows = healthy(1000);
+        let link = r#"{"bytes":625000,"took_ms":10000}"#;
+        rows[0].details = details(&format!(r#"{{"saturated_links":{{"3":{link}}}}}"#));
+        rows[1].details = details(&format!(r#"{{"saturated_links":{{"2":{link},"3":{link}}}}}"#));
+        assert_eq!(found(&rows).0, Vec::<&str>::new());
+        rows[0].details = rows[1].details.take();
+        let (conditions, text) = found(&rows);
+        assert_eq!(conditions, ["slow-leader"]);
+        assert!(text.contains("acme (0)") && text.contains("1.0 Mbit/s"), "{text}");
     }
 }

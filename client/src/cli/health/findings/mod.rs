@@ -126,6 +126,7 @@ pub(crate) fn examine(cluster: &Cluster<'_>) -> Diagnosis {
     findings.extend(unsettled(cluster));
     findings.extend(uncertified(cluster));
     findings.extend(links::slow(cluster));
+    findings.extend(links::slow_leader(cluster));
     findings.extend(links::learned_timeout(cluster));
     findings.extend(machines::clocks(cluster));
     findings.extend(machines::disks(cluster));
