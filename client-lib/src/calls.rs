@@ -85,6 +85,9 @@ impl Client {
         let began = Instant::now();
         let mut operations = call.encode();
         self.check_size(&operations).await?;
+        if !call.is_read() {
+            self.expect_write();
+        }
         let sealed = self.seal_request(call, began).await?;
         if let Cow::Owned(sealed) = &sealed {
             operations = sealed.encode();

@@ -351,7 +351,33 @@ impl Client {
     pub async fn catch_up(&self) {
         let mut known = self.about.known.clone();
         let current = async { drop(known.wait_for(|known| known.is_current).await) };
-        let _ = tokio::time::timeout(self.timeout.min(CATCH_UP_TIME), current).await;
+        let _ = tokio::time::timeout(
+            self.timeout,
+            self.wait_briefly(Instant::now() + CATCH_UP_TIME, current),
+        )
+        .await;
+    }
+
+    /// Waits for something that near replicas would have done by this time. Distant ones get longer.
+    pub(crate) async fn wait_briefly(&self, until: Instant, done: impl Future) {
+        let late = async {
+            tokio::time::sleep_until(until.into()).await;
+            // A new client learns the distance only meanwhile.
+            let distance = self.about.known.borrow().distance;
+            tokio::time::sleep_until((until + distance).into()).await;
+        };
+        tokio::select! {
+            _ = done => {}
+            () = late => {}
+        }
+    }
+
+    /// Lets a new client open its session while its first write still waits for the announcements of the seals.
+    pub(crate) fn expect_write(&self) {
+        if !self.about.known.borrow().has_version {
+            // If the queue is full, other calls open the session.
+            let _ = self.commands.try_send(Command::ExpectWrite);
+        }
     }
 
     /// The maximum size of an encoded transaction, in bytes.
@@ -502,12 +528,15 @@ impl Client {
         let called = Instant::now();
         // A transaction that is too large is refused here, without asking the cluster.
         let mut operations = self.encode_within_limit(transaction).await?;
+        let is_read = !writes(&transaction.then) && !writes(&transaction.otherwise);
+        if !is_read {
+            self.expect_write();
+        }
         let sealed = self.seal_request(transaction, called).await?;
         if let Cow::Owned(sealed) = &sealed {
             operations = self.encode_within_limit(sealed).await?;
         }
         let mut committed = self.transact_as_it_is(&sealed, operations, called).await?;
-        let is_read = !writes(&transaction.then) && !writes(&transaction.otherwise);
         self.open_result(&mut committed.results[..], is_read, called).await?;
         Ok(committed)
     }
@@ -729,7 +758,8 @@ impl Client {
     }
 
     /// Asks every replica for its status. Waits until each has answered, refused this client or failed three times to
-    /// connect, but no longer than `patience`. Needs no session; the answers are unproven.
+    /// connect, but no longer than `patience`. Distant replicas get four round trips more, within the client's timeout.
+    /// Needs no session; the answers are unproven.
     ///
     /// # Errors
     /// [`ClientError::Stopped`] only: a replica that does not answer is a row of the result.
@@ -747,7 +777,8 @@ impl Client {
         patience: Duration,
     ) -> Result<Vec<DetailedStatus>, ClientError> {
         let (reply, answer) = oneshot::channel();
-        let deadline = Instant::now() + patience.min(DURATION_MAX);
+        let near = Instant::now() + patience.min(DURATION_MAX);
+        let deadline = near..=near + self.timeout.saturating_sub(patience);
         self.urgent
             .send(Command::Status { deadline, reply })
             .await

@@ -4,6 +4,9 @@
 //! after a jittered wait whenever the connection ends. Frames are coalesced both ways: everything queued when the
 //! writer runs leaves in one write, and everything received in one poll arrives in one [`Inbound::Frames`].
 //!
+//! A link's first connection sends frames right behind its hello, which saves a short-lived client a round trip. The replica reads
+//! them only once it has accepted the hello, and the link reads no reply before it has accepted the replica's.
+//!
 //! Frames may be lost whenever a connection ends; the client's session sends its unanswered requests again.
 
 mod stranger;
@@ -20,11 +23,12 @@ use conclave_crypto::framing::{
     CloseCode, FRAME_HEADER, FrameAssembler, Hello, PROTOCOL_VERSION, Role, frame_header,
 };
 use conclave_crypto::tls::SERVER_NAME;
-use conclave_crypto::versions::{Version, WireProtocol};
+use conclave_crypto::versions::{Capability, Version, WireProtocol};
 use parking_lot::{Mutex, MutexGuard};
 use quinn::{Connection, ConnectionError, RecvStream, SendStream};
 use rand::RngExt as _;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::{Notify, mpsc};
@@ -107,8 +111,10 @@ impl Down {
 /// An event that a [`Link`] reports to the driver.
 #[derive(Debug)]
 pub(crate) enum Inbound {
-    /// The replica answered the hello, on a connection that speaks this version.
-    Connected(ReplicaId, Version),
+    /// Frames can be sent, on a connection with this version and round-trip time.
+    Connected(ReplicaId, Version, Duration),
+    /// The replica has accepted the hello.
+    Accepted,
     /// The connection ended, or could not be made.
     Disconnected(ReplicaId, Down),
     /// Complete frames, in the order in which the replica sent them.
@@ -234,8 +240,14 @@ async fn run(target: Target, sockets: Arc<Sockets>, queue: Arc<Queue>, inbound: 
     let mut backoff = BACKOFF_MIN;
     let mut host = Host::new(&target.address, Arc::clone(&target.resolver));
     let started = Instant::now();
-    loop {
-        let down = match open(&target, &sockets, &mut host).await {
+    for attempt in 0_u64.. {
+        let served = async {
+            let streams = dial(&target, &sockets, &mut host).await?;
+            serve(&target, streams, attempt == 0, &queue, &inbound).await
+        };
+        let served = served.await;
+        *queue.lock() = Waiting::default();
+        let down = match served {
             Err(Down::Rejected { reason, .. })
                 if target.is_new && started.elapsed() < CHANGE_TIME =>
             {
@@ -248,15 +260,8 @@ async fn run(target: Target, sockets: Arc<Sockets>, queue: Arc<Queue>, inbound: 
                 }
                 down
             }
-            Ok(streams) => {
+            Ok(down) => {
                 backoff = BACKOFF_MIN;
-                *queue.lock() = Waiting { open: true, ..Waiting::default() };
-                let version = WireProtocol::Client.version(&streams.connection);
-                if inbound.report(Inbound::Connected(target.replica, version)).await.is_none() {
-                    return;
-                }
-                let down = serve(target.replica, streams, &queue, &inbound).await;
-                *queue.lock() = Waiting::default();
                 down
             }
         };
@@ -280,7 +285,16 @@ struct Streams {
     receive: RecvStream,
 }
 
+/// Connects, and exchanges hellos.
 async fn open(target: &Target, sockets: &Sockets, host: &mut Host) -> Result<Streams, Down> {
+    let mut streams = dial(target, sockets, host).await?;
+    let Streams { connection, receive, .. } = &mut streams;
+    greeting(target, connection, read_hello(target, connection, receive)).await?;
+    Ok(streams)
+}
+
+/// Connects, and sends the hello.
+async fn dial(target: &Target, sockets: &Sockets, host: &mut Host) -> Result<Streams, Down> {
     let who = &target.address;
     let found = timeout(CONNECT_TIME, host.addresses(sleep(ATTEMPT_DELAY)))
         .await
@@ -290,7 +304,16 @@ async fn open(target: &Target, sockets: &Sockets, host: &mut Host) -> Result<Str
     let connection = connect_first(in_turn(&found, None), connect, || sleep(ATTEMPT_DELAY))
         .await
         .map_err(|downs| most_hopeful(who, downs))?;
-    let greeted = timeout(BUSY_TIME, hello(target, &connection)).await;
+    greeting(target, &connection, send_hello(target, &connection)).await
+}
+
+/// Runs one half of the exchange of hellos, whose error is `None` if the stream ended.
+async fn greeting<T>(
+    target: &Target,
+    connection: &Connection,
+    half: impl Future<Output = Result<T, Option<Down>>>,
+) -> Result<T, Down> {
+    let (who, greeted) = (&target.address, timeout(BUSY_TIME, half).await);
     let greeted = greeted.map_err(|_| Down::Lost(format!("no reply from {who}")))?;
     greeted.map_err(|fault| match fault {
         // The reason for which the replica closed the connection explains more than the error of the stream.
@@ -363,21 +386,35 @@ fn most_hopeful(who: &str, mut downs: Vec<Down>) -> Down {
     downs.swap_remove(lost.unwrap_or(0))
 }
 
-/// Sends a [`Hello`] and checks the replica's. The error is `None` if the stream ended.
-async fn hello(target: &Target, connection: &Connection) -> Result<Streams, Option<Down>> {
-    let (mut send, mut receive) = connection.open_bi().await.map_err(|_| None)?;
-    let ours = Hello {
+fn hello_to(target: &Target) -> Hello {
+    Hello {
         version: PROTOCOL_VERSION,
         role: Role::Client,
         cluster: target.cluster,
         from: Hello::NO_REPLICA,
         to: target.replica.0,
-    };
+    }
+}
+
+async fn send_hello(target: &Target, connection: &Connection) -> Result<Streams, Option<Down>> {
+    let (mut send, receive) = connection.open_bi().await.map_err(|_| None)?;
     let mut frame = frame_header(Hello::SIZE).to_vec();
-    frame.extend_from_slice(&ours.encode());
+    frame.extend_from_slice(&hello_to(target).encode());
     send.write_all(&frame).await.map_err(|_| None)?;
-    let expected =
-        Hello { role: Role::Node, from: target.replica.0, to: Hello::NO_REPLICA, ..ours };
+    Ok(Streams { connection: connection.clone(), send, receive })
+}
+
+async fn read_hello(
+    target: &Target,
+    connection: &Connection,
+    receive: &mut RecvStream,
+) -> Result<(), Option<Down>> {
+    let expected = Hello {
+        role: Role::Node,
+        from: target.replica.0,
+        to: Hello::NO_REPLICA,
+        ..hello_to(target)
+    };
     let mut header = [0; FRAME_HEADER];
     receive.read_exact(&mut header).await.map_err(|_| None)?;
     let mut payload = [0; Hello::SIZE];
@@ -390,24 +427,56 @@ async fn hello(target: &Target, connection: &Connection) -> Result<Streams, Opti
             reason: format!("{}: {fault}", target.address),
             cause: Mismatch::OtherService,
         })
-    })?;
-    Ok(Streams { connection: connection.clone(), send, receive })
+    })
 }
 
-/// Sends and receives frames until the connection ends, and returns why it ended.
-async fn serve(replica: ReplicaId, streams: Streams, queue: &Queue, inbound: &Reporter) -> Down {
-    let Streams { connection, mut send, mut receive } = streams;
-    let fault = tokio::select! {
-        fault = read(replica, &mut receive, queue, inbound) => fault,
-        fault = write(&mut send, queue) => fault,
+/// Sends and receives frames until the connection ends, and returns why it ended. That is an error if the hellos failed.
+async fn serve(
+    target: &Target,
+    Streams { connection, mut send, mut receive }: Streams,
+    is_first: bool,
+    queue: &Queue,
+    inbound: &Reporter,
+) -> Result<Down, Down> {
+    let (replica, version) = (target.replica, WireProtocol::Client.version(&connection));
+    let connected = || {
+        *queue.lock() = Waiting { open: true, ..Waiting::default() };
+        inbound.report(Inbound::Connected(replica, version, connection.rtt().min(CONNECT_TIME)))
+    };
+    // A replica that keeps refusing must not seem connected at each attempt. And the mere connection of an earlier release counts as
+    // its word that there are no seals.
+    let sends_early = is_first && version.supports(Capability::Seals);
+    if sends_early {
+        connected().await;
+    }
+    let mut writing = pin!(write(&mut send, queue));
+    let early_fault = {
+        let mut hello =
+            pin!(greeting(target, &connection, read_hello(target, &connection, &mut receive)));
+        tokio::select! {
+            accepted = &mut hello => accepted.map(|()| None)?,
+            // The hello's error explains more.
+            fault = &mut writing, if sends_early => hello.await.map(|()| Some(fault))?,
+        }
+    };
+    if !sends_early {
+        connected().await;
+    }
+    inbound.report(Inbound::Accepted).await;
+    let fault = match early_fault {
+        Some(fault) => fault,
+        None => tokio::select! {
+            fault = read(replica, &mut receive, queue, inbound) => fault,
+            fault = writing => fault,
+        },
     };
     if let Some(code) = fault {
         connection.close(code.code(), b"");
     }
-    match connection.close_reason() {
+    Ok(match connection.close_reason() {
         Some(error) if fault.is_none() => down(&format!("replica {replica}"), &error),
         _ => Down::Lost(format!("replica {replica} broke the protocol")),
-    }
+    })
 }
 
 /// Reads frames until the stream ends. Returns the code with which to close the connection if the replica broke the

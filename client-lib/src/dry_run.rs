@@ -56,13 +56,17 @@ impl Client {
             };
             return Ok(result);
         }
+        let is_slow = called.elapsed() >= self.timeout() / 2;
         // If replicas are missing, this names them.
         let rest = self.clone().with_timeout(self.timeout().saturating_sub(called.elapsed()));
         if let Err(CallFailure::Client(error)) = rest.barrier().await {
             return Err(error);
         }
-        let why =
-            "the replicas do not agree on the dry run, because its rows keep changing; try again";
+        let why = if is_slow {
+            "the replicas did not agree on the dry run within half of the timeout; try again with a longer one"
+        } else {
+            "the replicas do not agree on the dry run, because its rows keep changing; try again"
+        };
         Err(ClientError::Answer(why.to_owned()))
     }
 

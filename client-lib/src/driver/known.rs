@@ -6,6 +6,7 @@ use conclave_consensus::common::epoch_chain::EpochChain;
 use conclave_consensus::common::membership::Limits;
 use conclave_consensus::common::version::ClusterVersion;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::watch;
 
 use super::{Channels, Driver};
@@ -23,6 +24,8 @@ pub(crate) struct Known {
     pub(crate) has_version: bool,
     pub(crate) seals: AnnouncedSeals,
     pub(crate) signing: Signing,
+    /// See [`Driver::distance`].
+    pub(crate) distance: Duration,
     /// Set once the ledger went back while this client ran.
     pub(crate) halted: Option<LedgerWentBack>,
 }
@@ -37,6 +40,7 @@ impl Known {
             has_version: core.has_version(),
             seals: core.announced_seals(),
             signing: core.signing(),
+            distance: Duration::ZERO,
             halted: None,
         }
     }
@@ -49,7 +53,8 @@ impl Driver {
     }
 
     pub(super) fn share_known(&self) {
-        self.known.send_replace(Known { halted: self.halted.clone(), ..Known::of(&self.core) });
+        let (distance, halted) = (self.distance(), self.halted.clone());
+        self.known.send_replace(Known { distance, halted, ..Known::of(&self.core) });
     }
 
     pub(super) fn share_signing(&self) {

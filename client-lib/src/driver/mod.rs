@@ -30,6 +30,7 @@ use conclave_crypto::digest::Digest;
 use conclave_crypto::framing::CloseCode;
 use conclave_crypto::keys::SecretKey;
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot, watch};
@@ -63,8 +64,9 @@ const INBOUND_MAX: usize = 256;
 /// of a millisecond.
 const SIGN_RUN: usize = 16;
 
-/// Time for the close frames to be sent. A replica that misses its frame closes the connection after its idle timeout.
-const CLOSE_TIME: Duration = Duration::from_millis(20);
+/// Time for the connections' tasks to send their close frames; every command waits for all of it.
+/// A replica that misses its frame closes the connection after its idle timeout.
+const CLOSE_TIME: Duration = Duration::from_millis(2);
 
 /// The driver's longest sleep: whatever has no timer of its own is checked this often.
 const SLEEP_MAX: Duration = Duration::from_millis(500);
@@ -78,6 +80,8 @@ pub(crate) enum Command {
     Page(PageRead),
     Browse(Browse),
     HandOnSession,
+    /// See [`crate::Client::expect_write`].
+    ExpectWrite,
     /// See [`crate::Client::for_waiter`].
     TakeWaitersTurns,
     /// See [`crate::Client::halt`].
@@ -85,7 +89,8 @@ pub(crate) enum Command {
     /// See [`crate::Client::read_height`].
     ReadHeight,
     Status {
-        deadline: Instant,
+        /// The deadline for near replicas, and the latest one for distant ones.
+        deadline: RangeInclusive<Instant>,
         reply: oneshot::Sender<Vec<DetailedStatus>>,
     },
     Close {
@@ -277,7 +282,8 @@ impl Driver {
 
     fn next_wake(&self) -> Instant {
         let tick = self.core.next_tick_ms().map(|ms| self.start + Duration::from_millis(ms));
-        let question = self.pending_status.values().map(|question| question.deadline).min();
+        let question =
+            self.pending_status.values().map(|question| self.deadline_of(question)).min();
         let nap = Instant::now() + self.opening_retry().unwrap_or(SLEEP_MAX);
         tick.into_iter().chain(question).fold(nap, Instant::min)
     }
@@ -290,6 +296,7 @@ impl Driver {
             Command::Page(read) => self.read_page(read),
             Command::Browse(browse) => self.browse(browse),
             Command::HandOnSession => self.files.hands_on = true,
+            Command::ExpectWrite => self.files.expects_write = !self.observes,
             Command::TakeWaitersTurns => self.files.is_waiter = true,
             Command::Halt(why) => self.halt(why),
             Command::ReadHeight => self.core.read_height(now_ms),

@@ -26,6 +26,8 @@ pub(super) struct SessionFiles {
     own: Option<SessionFile>,
     /// Whether this process inherits the session of the one before it, and leaves it to the next one.
     pub(super) hands_on: bool,
+    /// Whether a write is about to come, so that the first connection should open the session.
+    pub(super) expects_write: bool,
     /// Whether this process takes turns with those that wait for locks.
     pub(super) is_waiter: bool,
     /// The turn to open a session, while this process has it, and when it was taken.
@@ -42,6 +44,7 @@ impl SessionFiles {
             base,
             own: None,
             hands_on: false,
+            expects_write: false,
             is_waiter: false,
             turn: None,
             is_waiting: false,
@@ -69,6 +72,14 @@ impl SessionFiles {
 
 impl Driver {
     pub(super) fn open_session_if_wanted(&mut self) {
+        if self.core.connected().next().is_some()
+            && std::mem::take(&mut self.files.expects_write)
+            && self.files.own.is_none()
+            && self.halted.is_none()
+        {
+            // After an error the write tries again, and reports it.
+            let _ = self.open_session();
+        }
         let has_no_use = self.core.session().is_none() && !self.core.wants_session();
         self.files.turn.take_if(|(_, since)| has_no_use || since.elapsed() >= TURN_MAX);
         // Each iteration opens a session, answers a caller with an error, or returns.

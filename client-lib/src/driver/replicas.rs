@@ -12,7 +12,7 @@ use conclave_crypto::tls::{client_config, unpinned_client_config};
 use conclave_crypto::transport_limits::TransportLimits;
 use conclave_crypto::versions::WireProtocol;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tracing::{debug, warn};
 
 use super::Driver;
@@ -28,6 +28,8 @@ pub(super) struct Replica {
     /// The details that came with the last status.
     pub(super) details: Option<StatusDetails>,
     heard: Option<Instant>,
+    /// The round-trip time of its last handshake.
+    round_trip: Duration,
     pub(super) down: Option<Down>,
 }
 
@@ -58,9 +60,11 @@ impl Driver {
         };
         let now = Instant::now();
         match event {
-            Inbound::Connected(id, version) => {
+            Inbound::Accepted => replica.heard = Some(now),
+            Inbound::Connected(id, version, round_trip) => {
                 debug!(replica = id.0, "connected");
-                (replica.details, replica.down, replica.heard) = (None, None, Some(now));
+                (replica.details, replica.down, replica.round_trip) = (None, None, round_trip);
+                self.core.set_round_trip(self.round_trip().as_millis() as u64);
                 self.core.on_connected(id, version, self.ms_at(now));
                 self.carry_out();
                 self.ask_status_again(id);
@@ -89,6 +93,17 @@ impl Driver {
                 self.carry_out();
             }
         }
+    }
+
+    /// The round-trip time to the farthest replica. It only lengthens waits, so a liar gains a few seconds at most.
+    pub(super) fn round_trip(&self) -> Duration {
+        self.replicas.values().map(|replica| replica.round_trip).max().unwrap_or_default()
+    }
+
+    /// The time that a fixed wait for the replicas has to add for their distance: for a handshake that has to be repeated, the
+    /// hellos and a question.
+    pub(super) fn distance(&self) -> Duration {
+        4 * self.round_trip()
     }
 
     /// Queues a frame that leaves with the next flush.
@@ -247,6 +262,14 @@ impl Driver {
         let reporter = Reporter { link: link_number, sender: self.inbound_sender.clone() };
         let link = Link::start(target, Arc::clone(&self.sockets), reporter);
         let member = member.clone();
-        Ok(Replica { member, link, link_number, details: None, heard: None, down: None })
+        Ok(Replica {
+            member,
+            link,
+            link_number,
+            details: None,
+            heard: None,
+            round_trip: Duration::ZERO,
+            down: None,
+        })
     }
 }

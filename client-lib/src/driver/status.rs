@@ -4,6 +4,7 @@ use conclave_consensus::clients::frames::client_wire::{ClientFrame, NodeStatus};
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::common::wire;
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::time::Instant;
 use tokio::sync::oneshot;
 
@@ -17,7 +18,7 @@ const FAILURES_MAX: u32 = 3;
 
 /// A status question to all replicas that waits for answers.
 pub(super) struct PendingStatus {
-    pub(super) deadline: Instant,
+    deadline: RangeInclusive<Instant>,
     /// Failed attempts to connect to each replica since the question was asked.
     pub(super) failures: BTreeMap<ReplicaId, u32>,
     pub(super) answers: BTreeMap<ReplicaId, Box<NodeStatus>>,
@@ -27,7 +28,7 @@ pub(super) struct PendingStatus {
 impl Driver {
     pub(super) fn ask_status(
         &mut self,
-        deadline: Instant,
+        deadline: RangeInclusive<Instant>,
         reply: oneshot::Sender<Vec<DetailedStatus>>,
     ) {
         let token = self.take_token();
@@ -45,8 +46,13 @@ impl Driver {
         }
     }
 
+    pub(super) fn deadline_of(&self, question: &PendingStatus) -> Instant {
+        (*question.deadline.start() + self.distance()).min(*question.deadline.end())
+    }
+
     pub(super) fn answer_late_questions(&mut self, now: Instant) {
-        let late = self.pending_status.iter().filter(|(_, question)| question.deadline <= now);
+        let late =
+            self.pending_status.iter().filter(|(_, question)| self.deadline_of(question) <= now);
         for token in Vec::from_iter(late.map(|(token, _)| *token)) {
             self.answer_question(token);
         }

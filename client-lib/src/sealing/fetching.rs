@@ -85,8 +85,9 @@ impl Client {
             let mut known = self.known();
             let settled =
                 known.wait_for(|it| it.seals.confirm(first) || !it.seals.may_confirm(first));
-            let until = (state.started + ANNOUNCEMENT_TIME).min(called + self.timeout() / 2);
-            let _ = timeout_at(until.into(), settled).await;
+            let settled = self
+                .wait_briefly(state.started + ANNOUNCEMENT_TIME, async { settled.await.is_ok() });
+            let _ = timeout_at((called + self.timeout() / 2).into(), settled).await;
             let confirmed = async { known.wait_for(|it| it.seals.confirm(list())).await.is_ok() };
             // Only a client of an observer trusts one replica's list.
             let consistency =

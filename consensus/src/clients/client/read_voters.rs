@@ -23,6 +23,8 @@ pub(crate) struct ReadVoters {
     next_token: u64,
     /// All waits follow from this.
     pub(crate) view_change_timeout_ms: u64,
+    /// The round-trip time to the farthest voter.
+    pub(crate) round_trip_ms: u64,
     /// When a long transfer last made progress.
     transfer_ms: u64,
 }
@@ -38,7 +40,14 @@ impl ReadVoters {
         let mut voters = connecting(&members);
         voters.rotate_left(spread % members.members().len());
         voters.sort_by_key(|(id, _)| !members.own().contains(*id));
-        Self { members, voters, next_token: first_token, view_change_timeout_ms, transfer_ms: 0 }
+        Self {
+            members,
+            voters,
+            next_token: first_token,
+            view_change_timeout_ms,
+            round_trip_ms: 0,
+            transfer_ms: 0,
+        }
     }
 
     pub(crate) fn members(&self) -> &MemberKeys {
@@ -90,9 +99,10 @@ impl ReadVoters {
         self.transfer_ms = self.transfer_ms.max(at_ms);
     }
 
-    /// The time from which the wait for a reply counts. Replies may be part of a long transfer, or wait behind it.
+    /// The time from which the wait for a reply counts. Replies may be part of a long transfer, or wait behind it. Far away
+    /// they take a round trip, and another one if the voter first awaits a decision.
     pub(crate) fn awaited_since_ms(&self, asked_ms: u64) -> u64 {
-        asked_ms.max(self.transfer_ms)
+        asked_ms.max(self.transfer_ms) + 2 * self.round_trip_ms
     }
 
     /// The short wait that a voter gets before a reader turns to the others.

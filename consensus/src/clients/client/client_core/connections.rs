@@ -115,6 +115,12 @@ impl<C: Callers> ClientCore<C> {
         self.follow(now_ms);
     }
 
+    /// Takes the round-trip time to the farthest replica, by which reads wait longer before they are ordered.
+    pub fn set_round_trip(&mut self, round_trip_ms: u64) {
+        self.quorum_reader.set_round_trip(round_trip_ms);
+        self.page_reader.set_round_trip(round_trip_ms);
+    }
+
     /// Notes that a transfer that takes long made progress on this connection at this time, in either direction.
     pub fn on_long_transfer(&mut self, id: ReplicaId, at_ms: u64) {
         if let Some(session) = &mut self.session {

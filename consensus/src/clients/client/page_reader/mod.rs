@@ -165,6 +165,11 @@ impl<T> PageReader<T> {
         self.voters.view_change_timeout_ms = view_change_timeout_ms;
     }
 
+    /// Takes the round-trip time to the farthest voter.
+    pub(crate) fn set_round_trip(&mut self, round_trip_ms: u64) {
+        self.voters.round_trip_ms = round_trip_ms;
+    }
+
     /// Takes the newest voters. If they are others, all reads start again: a liar that has left and one that has
     /// joined would be f+1.
     pub fn set_members(&mut self, members: &Arc<MemberKeys>) {

@@ -21,6 +21,7 @@ use crate::clients::frames::read_batch::{ReadBatch, Results};
 use crate::clients::frames::read_wire::{Answer, Question};
 use crate::common::epoch_chain::MemberKeys;
 use crate::common::outcome::{Found, State};
+use crate::common::response_time::ResponseTime;
 use crate::common::types::{ReplicaId, Sequence};
 use crate::common::wire::{self, FRAME_BYTES_MAX};
 use conclave_crypto::digest::Digest;
@@ -70,6 +71,8 @@ pub struct QuorumReader<T> {
     gathered: VecDeque<Read<T>>,
     /// The batches in flight, by the token of their first read.
     rounds: BTreeMap<u64, Round<T>>,
+    /// How long reads take. One that is overdue counts too, so the next gets twice as long: a dry run cannot be ordered instead.
+    response_time: ResponseTime,
     events: VecDeque<ReadEvent<T>>,
 }
 
@@ -107,6 +110,7 @@ impl<T> QuorumReader<T> {
             voters: ReadVoters::new(members, view_change_timeout_ms, spread, TOKENS.start),
             gathered: VecDeque::new(),
             rounds: BTreeMap::new(),
+            response_time: ResponseTime::default(),
             events: VecDeque::new(),
         }
     }
@@ -126,6 +130,11 @@ impl<T> QuorumReader<T> {
     /// Takes a new view-change timeout, from which all waits follow.
     pub fn set_timeout(&mut self, view_change_timeout_ms: u64) {
         self.voters.view_change_timeout_ms = view_change_timeout_ms;
+    }
+
+    /// Takes the round-trip time to the farthest voter.
+    pub(crate) fn set_round_trip(&mut self, round_trip_ms: u64) {
+        self.voters.round_trip_ms = round_trip_ms;
     }
 
     /// Starts all reads again with other voters, to none of which it is connected yet.
@@ -190,6 +199,7 @@ impl<T> QuorumReader<T> {
                 }
                 Some((state, results)) => {
                     if self.count(&mut round, (from, first), &state, results, now_ms) {
+                        self.response_time.record(self.waited_ms(&round, now_ms));
                         round.since_ms = now_ms;
                         self.rounds.range_mut(token..).for_each(|(_, it)| it.since_ms = now_ms);
                     }
@@ -228,6 +238,7 @@ impl<T> QuorumReader<T> {
             round.asks_all |= round.since_ms + self.voters.hedge_ms() <= now_ms;
             if self.order_at_ms(&round) <= now_ms {
                 reached!("a quorum read is overdue");
+                self.response_time.raise(self.waited_ms(&round, now_ms));
                 round.reads.iter_mut().for_each(|read| self.give_up(read));
             }
             self.review(token, round);
@@ -261,9 +272,14 @@ impl<T> QuorumReader<T> {
         if mistake!("read-waits-for-ever") {
             return u64::from(u32::MAX);
         }
-        let overdue_ms =
-            self.voters.awaited_since_ms(round.since_ms) + self.voters.view_change_timeout_ms / 4;
+        let timeout_ms = self.voters.view_change_timeout_ms;
+        let patience_ms = self.response_time.timeout_ms(timeout_ms / 4, 0, 4 * timeout_ms);
+        let overdue_ms = self.voters.awaited_since_ms(round.since_ms) + patience_ms;
         overdue_ms.min(round.latest_ms).min(round.split_until_ms.unwrap_or(u64::MAX))
+    }
+
+    fn waited_ms(&self, round: &Round<T>, now_ms: u64) -> u64 {
+        now_ms.saturating_sub(self.voters.awaited_since_ms(round.since_ms))
     }
 
     fn send_batch(&mut self, now_ms: u64) {

@@ -245,3 +245,22 @@ fn large_results_come_in_parts_and_are_charged_even_as_digests() {
     let found = client.agreed.into_iter().map(|(_, agreed)| Found::State(agreed.state));
     assert_eq!(found.collect::<Vec<_>>(), vec![expected; 5]);
 }
+
+#[test]
+fn a_read_waits_longer_far_away_and_after_one_was_overdue() {
+    for (round_trip_ms, waits_ms) in [(0, [250, 500, 1_000]), (600, [1_450, 1_700, 2_200])] {
+        let mut client = Client::new([Reach::Ready; 4]);
+        client.reader.set_round_trip(round_trip_ms);
+        let mut now_ms = 0;
+        for wait_ms in waits_ms {
+            client.reader.read(0, vec![1], now_ms + LATEST_MS, now_ms);
+            client.reader.flush(now_ms);
+            now_ms += wait_ms;
+            for (at_ms, ordered) in [(now_ms - 1, None), (now_ms, Some(0))] {
+                client.reader.on_tick(at_ms);
+                client.poll();
+                assert_eq!(client.ordered.pop(), ordered, "at {at_ms} ms");
+            }
+        }
+    }
+}
