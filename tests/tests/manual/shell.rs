@@ -51,8 +51,10 @@ impl Shell {
 
     fn arguments(&self, script: &str) -> Vec<String> {
         let programs = binaries::conclave().with_file_name("");
-        let setup =
-            format!("cd \"$1\"; PATH=$2:$PATH {}; export CONCLAVE_TIMEOUT=60s", self.variables);
+        // Other tests keep the machine busy, except in `tests/distance/run`.
+        let timeout =
+            r#"[ -n "${CONCLAVE_TESTS_DEFAULT_TIMEOUTS:-}" ] || export CONCLAVE_TIMEOUT=60s"#;
+        let setup = format!("cd \"$1\"; PATH=$2:$PATH {}; {timeout}", self.variables);
         let mut arguments = vec!["-euc".to_owned(), format!("{setup}\n{script}"), "sh".to_owned()];
         arguments.extend([&self.directory, &programs].map(|path| path.display().to_string()));
         arguments
