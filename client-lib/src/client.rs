@@ -758,8 +758,7 @@ impl Client {
     }
 
     /// Asks every replica for its status. Waits until each has answered, refused this client or failed three times to
-    /// connect, but no longer than `patience`. Distant replicas get four round trips more, within the client's timeout.
-    /// Needs no session; the answers are unproven.
+    /// connect, but no longer than `patience`. Needs no session; the answers are unproven.
     ///
     /// # Errors
     /// [`ClientError::Stopped`] only: a replica that does not answer is a row of the result.
@@ -773,6 +772,15 @@ impl Client {
     /// # Errors
     /// As [`Self::status`].
     pub async fn detailed_status(
+        &self,
+        patience: Duration,
+    ) -> Result<Vec<DetailedStatus>, ClientError> {
+        self.clone().with_timeout(patience).status_from_afar(patience).await
+    }
+
+    /// As [`Self::detailed_status`], but distant replicas get a few round trips more, within the client's timeout.
+    #[doc(hidden)]
+    pub async fn status_from_afar(
         &self,
         patience: Duration,
     ) -> Result<Vec<DetailedStatus>, ClientError> {

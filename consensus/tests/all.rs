@@ -13,6 +13,7 @@ mod pbft_left_behind;
 mod pbft_members;
 mod pbft_normal;
 mod pbft_paper;
+mod pbft_patience;
 mod pbft_requests;
 mod pbft_rules;
 mod pbft_slow;

@@ -15,7 +15,7 @@ use crate::home::{SessionFile, Turn};
 const RETRY: Duration = Duration::from_millis(10);
 const RETRY_MAX: Duration = Duration::from_millis(250);
 
-/// The longest time for which a process keeps the turn to open a session; after that, others may try.
+/// The longest time for which a process keeps the turn to open a session with near replicas; after that, others may try.
 const TURN_MAX: Duration = Duration::from_secs(1);
 
 /// This process's share of the session files of its home.
@@ -81,7 +81,14 @@ impl Driver {
             let _ = self.open_session();
         }
         let has_no_use = self.core.session().is_none() && !self.core.wants_session();
-        self.files.turn.take_if(|(_, since)| has_no_use || since.elapsed() >= TURN_MAX);
+        if self
+            .files
+            .turn
+            .as_ref()
+            .is_some_and(|(_, since)| has_no_use || since.elapsed() >= TURN_MAX + self.distance())
+        {
+            self.files.turn = None;
+        }
         // Each iteration opens a session, answers a caller with an error, or returns.
         while self.core.wants_session() {
             let opened = self.open_session();

@@ -28,8 +28,8 @@ pub(super) struct Replica {
     /// The details that came with the last status.
     pub(super) details: Option<StatusDetails>,
     heard: Option<Instant>,
-    /// The round-trip time of its last handshake.
-    round_trip: Duration,
+    /// The round-trip time of its handshake, while it is connected.
+    round_trip: Option<Duration>,
     pub(super) down: Option<Down>,
 }
 
@@ -63,7 +63,8 @@ impl Driver {
             Inbound::Accepted => replica.heard = Some(now),
             Inbound::Connected(id, version, round_trip) => {
                 debug!(replica = id.0, "connected");
-                (replica.details, replica.down, replica.round_trip) = (None, None, round_trip);
+                (replica.details, replica.down, replica.round_trip) =
+                    (None, None, Some(round_trip));
                 self.core.set_round_trip(self.round_trip().as_millis() as u64);
                 self.core.on_connected(id, version, self.ms_at(now));
                 self.carry_out();
@@ -72,8 +73,9 @@ impl Driver {
             Inbound::Disconnected(id, down) => {
                 debug!(replica = id.0, reason = down.reason(), "disconnected");
                 let is_rejected = matches!(down, Down::Rejected { .. });
-                replica.down = Some(down);
+                (replica.down, replica.round_trip) = (Some(down), None);
                 self.queries.retain(|(asked, _), _| *asked != replica.member.key);
+                self.core.set_round_trip(self.round_trip().as_millis() as u64);
                 self.core.on_disconnected(id, self.ms_at(now));
                 self.carry_out();
                 self.on_unreached(id, is_rejected);
@@ -95,9 +97,11 @@ impl Driver {
         }
     }
 
-    /// The round-trip time to the farthest replica. It only lengthens waits, so a liar gains a few seconds at most.
+    /// The round-trip time to the nearest quorum of the connected replicas. A liar can lengthen it only while others are down.
     pub(super) fn round_trip(&self) -> Duration {
-        self.replicas.values().map(|replica| replica.round_trip).max().unwrap_or_default()
+        let mut times = Vec::from_iter(self.replicas.values().filter_map(|it| it.round_trip));
+        times.sort_unstable();
+        times.into_iter().take(self.core.members().sizes().quorum()).next_back().unwrap_or_default()
     }
 
     /// The time that a fixed wait for the replicas has to add for their distance: for a handshake that has to be repeated, the
@@ -268,7 +272,7 @@ impl Driver {
             link_number,
             details: None,
             heard: None,
-            round_trip: Duration::ZERO,
+            round_trip: None,
             down: None,
         })
     }

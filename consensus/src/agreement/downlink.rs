@@ -23,6 +23,8 @@ const GAP_MS_MAX: u64 = 100;
 pub(crate) struct Downlink {
     transfers: BTreeMap<ReplicaId, Transfer>,
     round_trips_ms: BTreeMap<ReplicaId, u64>,
+    /// The same times, sorted.
+    longest_first_ms: Vec<u64>,
 }
 
 #[derive(Debug, Default)]
@@ -41,19 +43,26 @@ impl Downlink {
     /// Looks at the connections to these peers. [`Self::tick`] has to follow.
     pub(crate) fn observe(&mut self, links: &dyn Links, peers: impl Iterator<Item = ReplicaId>) {
         let mut before = std::mem::take(&mut self.transfers);
-        self.round_trips_ms.clear();
+        let known_ms = std::mem::take(&mut self.round_trips_ms);
         for peer in peers {
-            self.round_trips_ms.insert(peer, links.round_trip_ms(peer));
+            // A peer that has crashed is no nearer than before.
+            let measured_ms = Some(links.round_trip_ms(peer)).filter(|_| links.is_connected(peer));
+            self.round_trips_ms
+                .extend(measured_ms.or(known_ms.get(&peer).copied()).map(|it| (peer, it)));
             let bytes @ 1.. = links.arriving_bytes(peer) else { continue };
             let mut transfer =
                 before.remove(&peer).filter(|it| it.bytes <= bytes).unwrap_or_default();
             if bytes > transfer.bytes {
-                let credit_bytes = transfer.credit_bytes + (bytes - transfer.bytes);
+                let new_bytes = bytes - transfer.bytes;
+                let credit_bytes = transfer.credit_bytes + new_bytes;
                 transfer.credit_bytes = credit_bytes.min(CREDIT_MS_MAX * BYTES_PER_MS_MIN);
-                transfer.lasted_ms += std::mem::take(&mut transfer.gap_ms).min(GAP_MS_MAX);
+                let paid_ms = GAP_MS_MAX.min(new_bytes / BYTES_PER_MS_MIN);
+                transfer.lasted_ms += std::mem::take(&mut transfer.gap_ms).min(paid_ms);
             }
             self.transfers.insert(peer, Transfer { bytes, ..transfer });
         }
+        self.longest_first_ms = self.round_trips_ms.values().copied().collect();
+        self.longest_first_ms.sort_unstable_by(|a, b| b.cmp(a));
     }
 
     /// Lets this time pass.
@@ -78,7 +87,14 @@ impl Downlink {
 
     /// Whether a transfer has kept a link busy for half of this timeout.
     pub(crate) fn is_slow_for(&self, timeout_ms: u64) -> bool {
-        self.transfers.values().any(|it| it.lasted_ms >= timeout_ms / 2)
+        self.sending_for(timeout_ms / 2).next().is_some()
+    }
+
+    /// The peers that have been sending for this long.
+    pub(crate) fn sending_for(&self, least_ms: u64) -> impl Iterator<Item = ReplicaId> {
+        let slow =
+            self.transfers.iter().filter(move |(_, it)| it.is_sending && it.lasted_ms >= least_ms);
+        slow.map(|(peer, _)| *peer)
     }
 
     /// The round-trip time to this peer.
@@ -86,11 +102,9 @@ impl Downlink {
         self.round_trips_ms.get(&peer).copied().unwrap_or(0)
     }
 
-    /// The longest round-trip time, without those of the f farthest peers.
-    pub(crate) fn quorum_round_trip_ms(&self, f: usize) -> u64 {
-        let mut times = Vec::from_iter(self.round_trips_ms.values().copied());
-        times.sort_unstable();
-        times.into_iter().nth_back(f).unwrap_or(0)
+    /// The longest round-trip time without those of the f farthest peers, which may lie and which no quorum needs.
+    pub(crate) fn distance_ms(&self, f: usize) -> u64 {
+        self.longest_first_ms.get(f).copied().unwrap_or(0)
     }
 }
 
@@ -110,6 +124,10 @@ mod tests {
             false
         }
 
+        fn round_trip_ms(&self, peer: ReplicaId) -> u64 {
+            peer.0.into()
+        }
+
         fn arriving_bytes(&self, _: ReplicaId) -> u64 {
             self.0
         }
@@ -127,10 +145,18 @@ mod tests {
     }
 
     #[test]
+    fn f_peers_cannot_make_a_cluster_seem_distant() {
+        let mut downlink = Downlink::default();
+        downlink.observe(&Arriving(0), [30, 9_000, 20].into_iter().map(ReplicaId));
+        assert_eq!(downlink.distance_ms(1), 30);
+    }
+
+    #[test]
     fn bytes_buy_time_in_proportion_and_a_pause_is_not_a_slow_link() {
         assert_eq!(judged(|tick| tick * 1_250), (400, true), "1 Mbit/s");
-        assert_eq!(judged(|tick| tick * 8), (10, true), "a drip");
+        assert_eq!(judged(|tick| tick * 8), (10, false), "a drip");
         assert_eq!(judged(|tick| (1 + tick / 400) << 20), (101, false), "a pause");
+        assert_eq!(judged(|tick| tick.min(100) * 1_250), (199, false), "a frame that has stopped");
         assert_eq!(judged(|_| 0), (0, false));
     }
 }

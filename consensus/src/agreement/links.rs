@@ -18,7 +18,7 @@ pub trait Links {
         0
     }
 
-    /// The round-trip time to this peer, which a liar can make as long as it likes; 0 if it is not known.
+    /// The shortest round trip on the connection to this peer, which a liar can make as long as it likes; 0 if it is not known.
     fn round_trip_ms(&self, _peer: ReplicaId) -> u64 {
         0
     }

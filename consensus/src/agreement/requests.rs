@@ -333,7 +333,8 @@ impl RequestQueue {
     /// Starts over for a new view or term, in which nothing is proposed yet. Only its leader sets `keep_forwarded`: all
     /// others keep only what their own clients sent. Nobody keeps a vote to end leases.
     pub fn restart(&mut self, keep_forwarded: bool) {
-        (self.flights, self.shares) = Default::default();
+        self.flights.restart();
+        self.shares = Shares::default();
         self.large_first = false;
         // The clients keep their order. Otherwise short epochs would serve only those with the lowest keys.
         let mut clients = self.clients();

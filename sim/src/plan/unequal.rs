@@ -129,7 +129,7 @@ fn add_load(plan: &mut Plan, unequal: Unequal, random: &mut Random) {
             plan.faults.push(absence);
         }
         Unequal::Drip | Unequal::Junk => {
-            let seconds = if unequal == Unequal::Junk { 18 } else { 3 };
+            let seconds = if unequal == Unequal::Junk { 33 } else { 3 };
             (plan.heal_at, plan.tick) = (RETURNS + seconds * SECOND, 20_000);
             plan.clients = vec![steady(14, SECOND / 3, 1, 0)];
             plan.faults.push(absence);

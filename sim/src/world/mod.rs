@@ -649,7 +649,7 @@ impl<E: Simulated> World<E> {
         let learned_ms = if self.slow.is_some() { 0 } else { self.learned_ms };
         let base_ms = liveness::bound_ms(self.f, learned_ms.max(self.timeout() / 1000))
             * self.patience
-            + self.junk_ms();
+            + if E::PROTOCOL.rotates() { self.junk_ms() } else { 0 };
         let [small_ms, bound_ms] = [false, true]
             .map(|large| base_ms + self.slow.as_ref().map_or(0, |it| it.added_ms(large)));
         self.watch_timeouts();
@@ -687,7 +687,10 @@ impl<E: Simulated> World<E> {
         }
         match self.content_at {
             Some(since) if self.all_caught_up() && self.changes_are_over() => self.rest(since),
-            Some(since) if now > since + (bound_ms + CATCH_UP_MS + self.ahead_ms) * 1000 => {
+            Some(since)
+                if now
+                    > since + (bound_ms + CATCH_UP_MS + self.ahead_ms + self.junk_ms()) * 1000 =>
+            {
                 self.report_waiters("catching up", "a correct replica stays behind or silent");
             }
             None if now > healed + (bound_ms * 20) * 1000 && self.changes_are_over() => {

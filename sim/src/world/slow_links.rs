@@ -36,7 +36,7 @@ const COPIES_PER_ATTEMPT: u64 = 4;
 pub(super) const JUNK_RATES: [u64; 2] = [1, 500];
 
 /// The longest time for which such a frame may hold up a fetch, milliseconds.
-const JUNK_MS: u64 = 15_000;
+const JUNK_MS: u64 = 30_000;
 
 /// The slow links of a run.
 pub(super) struct SlowRun {
@@ -108,7 +108,7 @@ impl<E: Simulated> World<E> {
         self.fabric.junk = liars.filter_map(junk).collect();
     }
 
-    /// The time that these frames add to the bound of liveness. A drip adds none.
+    /// The time that these frames add to catching up, for which only Tendermint's clients may have to wait. A drip adds none.
     pub(super) fn junk_ms(&self) -> u64 {
         JUNK_MS * self.fabric.junk.values().filter(|rate| **rate > JUNK_RATES[0]).count() as u64
     }

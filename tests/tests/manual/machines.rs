@@ -54,7 +54,7 @@ impl Machines {
 
     /// Runs the blocks of this text. A block's last command may start a node.
     pub(super) fn follow(&mut self, text: &str) {
-        let mut outputs = Vec::<String>::new();
+        let (mut outputs, mut patience) = (Vec::<String>::new(), "");
         for (language, text) in blocks(text) {
             if language == "text" {
                 assert!(!outputs.is_empty(), "no command printed:\n{text}");
@@ -78,12 +78,14 @@ impl Machines {
             for (shell, _) in
                 shells.iter().zip(&self.organizations).filter(|(_, name)| is_meant(name))
             {
-                let outcome = shell.run(script);
+                let outcome = shell.run(&format!("{patience}{script}"));
                 outputs.push(outcome.stdout);
                 self.warnings.extend(Some(outcome.stderr).filter(|it| it.contains("warning")));
                 self.nodes.extend((!start.is_empty()).then(|| shell.start(start)));
             }
             assert!(!outputs.is_empty(), "{label} names no machine");
+            // A reader would not type the next command before the nodes are up.
+            patience = if start.is_empty() { "" } else { "export CONCLAVE_TIMEOUT=60s\n" };
         }
     }
 }

@@ -52,7 +52,7 @@ impl Survey {
                 learner.member.clone(),
             )?;
             asking.spawn(async move {
-                let rows = client.detailed_status(patience).await;
+                let rows = client.status_from_afar(patience).await;
                 client.close().await;
                 rows.unwrap_or_default()
             });
@@ -63,7 +63,7 @@ impl Survey {
     }
 
     async fn of_voters(client: &Client, patience: Duration) -> Result<Self, Failure> {
-        let rows = client.detailed_status(patience).await?;
+        let rows = client.status_from_afar(patience).await?;
         let mut survey = Self::new(client.genesis().faults().of(rows.len()), rows);
         if survey.version >= Some(ClusterVersion::GOVERNED) {
             // A stale read needs no leader, so it works when `status` is needed most.

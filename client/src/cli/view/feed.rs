@@ -37,7 +37,7 @@ impl Feed {
         let mut height = 0;
         loop {
             if self.pictures.receiver_count() > 0
-                && let Ok(rows) = client.detailed_status(STATUS_TIMEOUT).await
+                && let Ok(rows) = client.status_from_afar(STATUS_TIMEOUT).await
             {
                 let cluster = Cluster::now(client.genesis(), &rows);
                 let picture = picture(

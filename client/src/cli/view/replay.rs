@@ -67,7 +67,7 @@ async fn put(State(site): State<Site>, Json(Put { key, value }): Json<Put>) -> R
     let (version, committed) = site.client.put(key.as_bytes(), value.as_bytes()).await?;
     let write = Write { took: began.elapsed(), attesters: committed.attesters() };
     tokio::time::sleep(SETTLE).await;
-    let rows = site.client.detailed_status(STATUS_TIMEOUT).await?;
+    let rows = site.client.status_from_afar(STATUS_TIMEOUT).await?;
     let cluster = Cluster::now(site.client.genesis(), &rows);
     Ok(Json(json!({
         "version": version,
@@ -79,7 +79,7 @@ async fn put(State(site): State<Site>, Json(Put { key, value }): Json<Put>) -> R
 
 /// Replies with the messages of the latest block that has requests, or with `null`.
 async fn latest_block(State(site): State<Site>) -> Reply {
-    let rows = site.client.detailed_status(STATUS_TIMEOUT).await?;
+    let rows = site.client.status_from_afar(STATUS_TIMEOUT).await?;
     let cluster = Cluster::now(site.client.genesis(), &rows);
     let slots = details(&rows).flat_map(|(_, details)| &details.slots);
     // The slower replicas may not have finished the newest block.
@@ -93,7 +93,7 @@ async fn latest_block(State(site): State<Site>) -> Reply {
 
 /// Replies with the messages of the last change of primary, or with `null`.
 async fn last_change(State(site): State<Site>) -> Reply {
-    let rows = site.client.detailed_status(STATUS_TIMEOUT).await?;
+    let rows = site.client.status_from_afar(STATUS_TIMEOUT).await?;
     Ok(Json(json!(change(&Cluster::now(site.client.genesis(), &rows)))))
 }
 

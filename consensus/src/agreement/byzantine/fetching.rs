@@ -6,7 +6,7 @@
 //!
 //! A peer cannot be told to stop, so to ask the next one too early means to get everything twice. The waits therefore grow with the
 //! distance and the learned timeout, and they pause while the peer's bytes arrive, within the bounds of [`super::patience`]. A slow
-//! run does not show which end is slow. So a second peer, its *rival*, is asked for the last quarter, and the first is left if the
+//! run does not show which end is slow. So a second peer, its *rival*, is asked to begin at the last quarter, and the first is left if the
 //! rival is much quicker.
 
 use super::catch_up::{DecidedFetch, Peer};
@@ -210,12 +210,13 @@ impl<E: Hooks> Core<E> {
         peer.pace.filter(|(_, until_ms)| self.now_ms < *until_ms).map(|(pace, _)| pace)
     }
 
-    /// Asks a second peer for the last quarter of a slow run, unless another's pace is known already.
+    /// Asks a second peer to begin at the last quarter of a slow run, unless another's pace is known already, or half of the link
+    /// would not bring a batch in time.
     fn ask_rival(&mut self) {
         let [run] = &self.catch_up.runs[..] else { return };
         let others = || self.catch_up.peers.iter().filter(|(id, _)| **id != run.from);
         if run.has_rival
-            || run.excused_ms < RUN_MS
+            || !(RUN_MS..run.batches * PATIENCE_MS_MAX / 6).contains(&run.excused_ms)
             || others().any(|(_, peer)| self.pace_of(peer) > Some(0))
             || mistake!("slow-peer-has-no-rival")
         {

@@ -21,7 +21,7 @@ const CALM_TIMEOUTS: u64 = 32;
 /// A disturbance is over when nothing has waited long for this many base timeouts.
 const RECOVERY_TIMEOUTS: u64 = 10;
 
-/// The learned timeout of one replica. Its methods take the timeout of the cluster's limits as `base_ms`.
+/// The learned timeout of one replica. Its methods take [`Core::base_timeout_ms`] as `base_ms`.
 #[derive(Debug, Default)]
 pub(super) struct LearnedTimeout {
     /// The timeout, while it is above the base.
@@ -53,11 +53,10 @@ impl<E: Hooks> Core<E> {
         if !waits && core.queue.is_empty() {
             core.timeout.idle_ms = now_ms;
         }
-        // The request clock is paused during a view change, and an idle cluster is no nearer than a busy one.
+        // The request clock is paused during a view change.
         let stalled_ms = now_ms - core.timeout.idle_ms.max(core.delivered_ms);
         let oldest_ms = core.queue.oldest_arrival_ms().map_or(0, |it| clock_ms.saturating_sub(it));
-        let distance_ms = 2 * core.downlink.quorum_round_trip_ms(core.sizes().f());
-        if core.timeout.on_wait(stalled_ms.max(oldest_ms).max(distance_ms), base_ms, now_ms) {
+        if core.timeout.on_wait(stalled_ms.max(oldest_ms), base_ms, now_ms) {
             engine.on_recovered();
         }
     }

@@ -70,6 +70,7 @@ use crate::common::epoch_ends::EpochEnds;
 use crate::common::membership::{Limits, Membership};
 use crate::common::message::Batch;
 use crate::common::quorum::Quorums;
+use crate::common::response_time::timeout_at_distance_ms;
 use crate::common::roster::Roster;
 use crate::common::types::{Epoch, ReplicaId, Sequence, Timestamp};
 use conclave_crypto::digest::Digest;
@@ -132,8 +133,9 @@ pub(crate) trait Hooks: Engine<Message: From<Shared>> + Sized {
         After::All
     }
 
-    /// For how long fetches may wait for bytes that are arriving, at most [`PATIENCE_MS_MAX`].
-    fn patience_ms(&self, is_far_behind: bool) -> u64;
+    /// For how long fetches may wait for bytes that are arriving, at most [`PATIENCE_MS_MAX`]. A replica `lags_anyway` if it is far
+    /// behind, or a correct peer's batches reach it slowly.
+    fn patience_ms(&self, lags_anyway: bool) -> u64;
 
     /// Asks peers again for the batches that votes name, see [`Core::fetch_batch`].
     fn fetch_batches(&mut self);
@@ -312,8 +314,14 @@ impl<E: Hooks> Core<E> {
         self.membership.sizes()
     }
 
+    /// The timeout of the cluster's limits, or a longer one if the distance to correct peers needs that.
     pub(crate) fn base_timeout_ms(&self) -> u64 {
-        self.limits.view_change_timeout_ms
+        timeout_at_distance_ms(self.limits.view_change_timeout_ms, self.distance_ms())
+    }
+
+    /// The round-trip time to a quorum.
+    pub(crate) fn distance_ms(&self) -> u64 {
+        self.downlink.distance_ms(self.sizes().f())
     }
 
     /// The base timeout, or a longer one if correct leaders have needed that.

@@ -5,14 +5,19 @@
 //! be held against a correct leader. Otherwise liars could raise the learned timeout.
 
 use super::{Core, Hooks};
-use crate::common::types::Sequence;
+use crate::common::types::{ReplicaId, Sequence};
 use conclave_crypto::mistake;
+use std::collections::BTreeMap;
 
-/// The longest wait for bytes without a delivery. The largest value takes nine seconds at 1 Mbit/s.
-pub(crate) const PATIENCE_MS_MAX: u64 = 15_000;
+/// The longest wait for bytes without a delivery. The largest value takes nine seconds at 1 Mbit/s, and shares that link with
+/// new proposals.
+pub(crate) const PATIENCE_MS_MAX: u64 = 30_000;
 
 /// A link counts as slow for this long after it was last busy. Milliseconds.
 const SLOW_LINK_MS: u64 = 2_000;
+
+/// A slow transfer of a peer is remembered for this long. Milliseconds.
+const SLOW_PEER_MS: u64 = 120_000;
 
 #[derive(Default)]
 pub(super) struct Patience {
@@ -22,6 +27,8 @@ pub(super) struct Patience {
     slow_until_ms: u64,
     /// Whether this replica was more than n blocks behind f+1 peers, and has not reached them since.
     is_far_behind: bool,
+    /// The peers whose transfers were lately slow, and until when that counts. Among f+1 of them one is correct.
+    slow_peers: BTreeMap<ReplicaId, u64>,
     /// Whether the link is slow, and this replica can afford to wait for it.
     pub(super) holds: bool,
 }
@@ -31,6 +38,7 @@ impl<E: Hooks> Core<E> {
         let core = engine.core_mut();
         let (lag, n) =
             (core.reported_height().0.saturating_sub(core.delivered.0), core.sizes().n());
+        let (f, slow_ms) = (core.sizes().f(), core.base_timeout_ms() / 4);
         let (is_occupied, patience) = (core.is_link_occupied(), &mut core.patience);
         patience.is_far_behind = lag > if patience.is_far_behind { 0 } else { n as u64 };
         if std::mem::replace(&mut patience.delivered, core.delivered) != core.delivered {
@@ -41,9 +49,14 @@ impl<E: Hooks> Core<E> {
         if core.downlink.is_busy() && !mistake!("fetch-ignores-arriving-bytes") {
             patience.slow_until_ms = core.now_ms + SLOW_LINK_MS;
         }
-        let Patience { waited_ms, slow_until_ms, is_far_behind, .. } = *patience;
+        patience.slow_peers.retain(|_, until_ms| core.now_ms < *until_ms);
+        patience
+            .slow_peers
+            .extend(core.downlink.sending_for(slow_ms).map(|it| (it, core.now_ms + SLOW_PEER_MS)));
+        let lags_anyway = patience.is_far_behind || patience.slow_peers.len() > f;
+        let Patience { waited_ms, slow_until_ms, .. } = *patience;
         engine.core_mut().patience.holds = core.now_ms < slow_until_ms
-            && (waited_ms < engine.patience_ms(is_far_behind)
+            && (waited_ms < engine.patience_ms(lags_anyway)
                 || mistake!("endless-bytes-are-awaited"));
     }
 

@@ -58,13 +58,11 @@ impl Hooks for Pbft {
         })
     }
 
-    /// Only a view change needs the batches that a correct primary has not sent itself.
+    /// A view change needs the batches at once. So may a peer's client: a lying primary can leave it one reply short, while too few
+    /// replicas suspect it.
     fn patience_ms(&self, _: bool) -> u64 {
-        if self.active && self.changes.settled() && !self.is_primary() {
-            PATIENCE_MS_MAX
-        } else {
-            0
-        }
+        let is_calm = self.active && self.changes.settled() && !self.is_suspected_by_a_peer();
+        if is_calm && !self.is_primary() { PATIENCE_MS_MAX } else { 0 }
     }
 
     fn fetch_batches(&mut self) {

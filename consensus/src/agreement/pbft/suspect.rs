@@ -49,7 +49,7 @@ const SAMPLES: usize = 64;
 /// gave samples.
 const SAMPLED_CLIENTS: usize = 8;
 /// A primary whose median delay is below this is not slow, milliseconds. Without an earlier primary to compare it with,
-/// a quarter of the timeout is the limit: the other replicas may be far away.
+/// the limit is a quarter of the timeout and a round trip.
 const SLOW_MS: u64 = 50;
 /// A primary is slow if its median delay is more than this many times the best one of the last views.
 const SLOW_FACTOR: u64 = 8;
@@ -385,6 +385,14 @@ impl Pbft {
         by_suspect.map(|(id, _)| *id).chain(by_change).filter(|peer| *peer != id).collect()
     }
 
+    /// Whether any peer has lately sent a SUSPECT of this view.
+    pub(super) fn is_suspected_by_a_peer(&self) -> bool {
+        self.suspicion
+            .heard
+            .values()
+            .any(|(view, until)| *view == self.view && *until > self.core.now_ms)
+    }
+
     /// The timer of this replica that is expired, if one is.
     pub(super) fn expired_timer(&self) -> Option<Reason> {
         let overdue = self.change_overdue().then_some(Reason::ViewChangeOverdue);
@@ -499,7 +507,7 @@ impl Pbft {
 
     /// A primary is slow only if its newest batch was too. The other samples may be those of a backlog that is long gone.
     fn judge_slowness(&mut self, newest_ms: u64) {
-        let unknown = self.core.base_timeout_ms() / 4;
+        let unknown = self.core.base_timeout_ms() / 4 + self.core.distance_ms();
         // In a large cluster a request waits for the whole batch in flight, however quick the primary is.
         let least = if self.sizes().is_large() { unknown.max(SLOW_MS) } else { SLOW_MS };
         let suspicion = &mut self.suspicion;

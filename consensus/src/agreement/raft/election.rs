@@ -10,6 +10,7 @@ use super::message::{Message, Position};
 use super::record;
 use super::rules::{asks_before_it_stands, election_timeout_of};
 use crate::agreement::engine::To;
+use crate::common::response_time::timeout_at_distance_ms;
 use crate::common::size::LARGE_BYTES;
 use crate::common::types::{ReplicaId, Term};
 use crate::common::wire;
@@ -100,7 +101,18 @@ impl Raft {
     /// does not grow: it lasts for the plain election timeout.
     pub(super) fn backed_off_timeout_ms(&self) -> u64 {
         let doublings = self.terms_in_vain.saturating_sub(TERMS_IN_VAIN).min(DOUBLINGS_MAX);
-        self.election_timeout_ms() << doublings.max(self.false_alarms.doublings())
+        self.distant_timeout_ms()
+            .max(self.election_timeout_ms() << doublings.max(self.false_alarms.doublings()))
+    }
+
+    /// The election timeout, or a longer one if the distance to a majority needs that. Leases never rest on it.
+    pub(super) fn distant_timeout_ms(&self) -> u64 {
+        timeout_at_distance_ms(2 * self.election_timeout_ms(), self.distance_ms()) / 2
+    }
+
+    /// The round-trip time to a majority.
+    pub(super) fn distance_ms(&self) -> u64 {
+        self.downlink.distance_ms((self.peers.others.len() + 1).saturating_sub(self.majority()))
     }
 
     /// Whether no entry of this term was executed here. One that was decided is not enough: a leader whose disk is too
@@ -125,11 +137,10 @@ impl Raft {
         {
             self.on_progress();
         }
-        let (timeout_ms, now_ms) = (self.election_timeout_ms(), self.now_ms);
+        let (timeout_ms, now_ms) = (self.distant_timeout_ms(), self.now_ms);
         let sends_slowly = matches!(&self.role, Role::Leader(leadership) if leadership.proposed.iter()
             .any(|(_, proposed_ms, bytes)| *bytes > LARGE_BYTES && now_ms >= proposed_ms + timeout_ms));
-        let is_far = self.downlink.quorum_round_trip_ms(self.others().count() / 2) >= timeout_ms;
-        if sends_slowly || is_far || self.downlink.is_slow_for(2 * timeout_ms) {
+        if sends_slowly || self.downlink.is_slow_for(2 * timeout_ms) {
             self.false_alarms.on_slow_link(now_ms);
         }
     }

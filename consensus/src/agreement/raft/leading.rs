@@ -15,7 +15,7 @@ use crate::agreement::links::Links;
 use crate::agreement::requests::{Pace, slow_link_ms};
 use crate::common::in_flight::Payload;
 use crate::common::message::Batch;
-use crate::common::response_time::ResponseTime;
+use crate::common::response_time::{ResponseTime, timeout_at_distance_ms};
 use crate::common::types::{ReplicaId, Sequence, Term};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -545,12 +545,12 @@ impl Raft {
         let last = self.log.last().index;
         let index = self.reached_by(self.copies_needed(), last, |follower| follower.matched);
         if index > self.decided && self.is_committed_by_counting(index) {
+            let timeout_ms = timeout_at_distance_ms(
+                self.epochs.last().limits.view_change_timeout_ms,
+                self.distance_ms(),
+            );
             if let Role::Leader(leadership) = &mut self.role {
-                leadership.on_decided(
-                    index,
-                    self.now_ms,
-                    self.epochs.last().limits.view_change_timeout_ms,
-                );
+                leadership.on_decided(index, self.now_ms, timeout_ms);
             }
             self.await_own_copy(index);
             self.decide(index);

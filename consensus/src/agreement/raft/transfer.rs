@@ -22,7 +22,7 @@ impl Raft {
 
     /// Lets the one of these voters take over that is best prepared, if any of them is heard.
     pub(super) fn transfer_to_one_of(&mut self, voters: &[ReplicaId]) {
-        let (now_ms, timeout_ms) = (self.now_ms, self.election_timeout_ms());
+        let (now_ms, timeout_ms) = (self.now_ms, self.distant_timeout_ms());
         let executed = self.executed;
         let Role::Leader(leadership) = &mut self.role else { return };
         let alive = leadership.followers.iter().filter(|(id, _)| voters.contains(id));

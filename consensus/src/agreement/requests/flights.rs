@@ -51,6 +51,13 @@ struct Flight {
     is_late: bool,
 }
 
+impl Flights {
+    /// Forgets the batches, but not the distance: the next batch may be that of a flood.
+    pub(super) fn restart(&mut self) {
+        *self = Self { quickest_ms: self.quickest_ms, ..Self::default() };
+    }
+}
+
 impl RequestQueue {
     /// Begins to time a batch that this replica has made, or that has arrived from the replica whose turn it is.
     pub(crate) fn on_proposed(

@@ -77,7 +77,7 @@ fn a_busy_client_is_limited_only_while_it_delays_another() {
 fn clients_that_are_alone_or_alike_are_never_limited() {
     for demands in [&[(9, 1_000)][..], &[(1, 300), (2, 300), (9, 500)]] {
         let mut leader = Leader::with(demands);
-        leader.queue.offer(request(9, 5_000, 0), Origin::Forwarded(ReplicaId(2)), 0);
+        leader.queue.offer(request(9, 1_001, 0), Origin::Forwarded(ReplicaId(2)), 0);
         leader.fly(LATE_MS, 0);
         assert_eq!(leader.queue.share(), usize::MAX);
     }
@@ -93,6 +93,7 @@ fn stuck_batches_of_one_flight_halve_the_share_once_and_a_new_view_forgets_that(
     assert_eq!((leader.queue.share(), leader.queue.proposable()), (299, 0));
     leader.queue.restart(true);
     assert_eq!(leader.queue.proposable(), 1_001);
+    assert_eq!([(); 2].map(|()| leader.fly(LATE_MS, 0)), [199, 99], "the distance is still known");
 }
 
 #[test]
@@ -106,7 +107,7 @@ fn old_requests_that_a_peer_forwards_do_not_fill_their_clients_share() {
     let mut queue = RequestQueue::new();
     queue.shares.share = 20;
     for number in 5_001..=6_000 {
-        queue.offer(request(9, number, 0), Origin::Forwarded(ReplicaId(3)), 0);
+        queue.offer(request(9, number, 5_000), Origin::Forwarded(ReplicaId(3)), 0);
     }
     ask(&mut queue, 9, 1..=30);
     let batch = queue.take(1_024, 1 << 20);

@@ -49,10 +49,10 @@ impl Hooks for Tendermint {
         self.rollback_in(PRECOMMIT, &certificate.statement, &certificate.commits)
     }
 
-    /// This replica needs the batches of f liars before its turn, unless its turns are skipped already.
-    fn patience_ms(&self, is_far_behind: bool) -> u64 {
+    /// This replica needs the batches of f liars before its turn, unless it misses that anyway.
+    fn patience_ms(&self, lags_anyway: bool) -> u64 {
         let brief_ms = self.core.base_timeout_ms() / 4 / self.core.sizes().f().max(1) as u64;
-        if is_far_behind { PATIENCE_MS_MAX } else { brief_ms.min(PATIENCE_MS_MAX) }
+        if lags_anyway { PATIENCE_MS_MAX } else { brief_ms.min(PATIENCE_MS_MAX) }
     }
 
     fn fetch_batches(&mut self) {

@@ -23,7 +23,7 @@ pub(crate) struct ReadVoters {
     next_token: u64,
     /// All waits follow from this.
     pub(crate) view_change_timeout_ms: u64,
-    /// The round-trip time to the farthest voter.
+    /// The round-trip time to a quorum.
     pub(crate) round_trip_ms: u64,
     /// When a long transfer last made progress.
     transfer_ms: u64,

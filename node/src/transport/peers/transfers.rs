@@ -31,7 +31,6 @@ pub(super) struct Transfers {
 
 #[derive(Default)]
 struct Times {
-    round_trip: Duration,
     shortest_round_trip: Option<Duration>,
     /// The slowest recent large frame, and when it ended.
     slowest: Option<(Transfer, Instant)>,
@@ -67,12 +66,11 @@ impl Transfers {
 
     pub(super) fn set_round_trip(&self, time: Duration) {
         let mut times = self.times.lock();
-        times.round_trip = time;
         times.shortest_round_trip = Some(times.shortest_round_trip.map_or(time, |it| it.min(time)));
     }
 
     pub(super) fn round_trip_ms(&self) -> u64 {
-        millis(self.times.lock().round_trip)
+        millis(self.times.lock().shortest_round_trip.unwrap_or_default())
     }
 
     pub(super) fn slowest(&self, now: Instant) -> Option<Transfer> {

@@ -27,7 +27,10 @@ pub(super) fn slow(cluster: &Cluster<'_>) -> Option<Finding> {
             slowest.bytes >> 10,
             slowest.took_ms as f64 / 1e3
         ),
-        advice: format!("Add bandwidth, write smaller values, or {}", raise_timeout(cluster)),
+        advice: match raise_timeout(cluster) {
+    Some(raise) => format!("Add bandwidth, write smaller values, or {raise}"),
+    None => "A quorum does without these links, so keep the timeout; add bandwidth if a replica falls behind.".to_owned(),
+},
     })
 }
 
@@ -45,16 +48,17 @@ pub(super) fn slow_leader(cluster: &Cluster<'_>) -> Option<Finding> {
         };
         let links = &row.details.as_ref()?.saturated_links;
         let voters = links.keys().filter(|id| cluster.row(**id).is_some()).count();
-        let rates = links.values().map(|it| it.bytes as f64 / 125.0 / it.took_ms.max(1) as f64);
+        let bytes: f64 = links.values().map(|it| it.bytes as f64).sum();
+        let took_ms = links.values().map(|it| it.took_ms).max()?.max(1);
         (cluster.rows.len() - voters < cluster.sizes.quorum()).then(|| Finding {
             severity: Severity::Notice,
             condition: "slow-leader",
             problem: format!(
-                "Writes wait for the link of {}, which leads and sends its batches at {:.1} Mbit/s.",
+                "Writes wait for the leader {}, whose batches leave at about {:.1} Mbit/s: its link is full, or machines are overloaded.",
                 name(row),
-                rates.sum::<f64>()
+                bytes / 125.0 / took_ms as f64
             ),
-            advice: format!("If the others have better links, its operator can move the lead: {moving}."),
+            advice: format!("If the others have better links and have caught up, its operator can move the lead: {moving}."),
         })
     })
 }
@@ -63,11 +67,9 @@ pub(super) fn slow_leader(cluster: &Cluster<'_>) -> Option<Finding> {
 pub(super) fn learned_timeout(cluster: &Cluster<'_>) -> Option<Finding> {
     let learned_ms = learned_timeout_ms(cluster)?;
     // An outage doubles the timeout for as long as it lasts, so its value is no advice.
-    let remedy = if slowest_transfer(cluster).is_some() {
-        raise_timeout(cluster)
-    } else {
+    let remedy = raise_timeout(cluster).unwrap_or_else(|| {
         "let an owner double `view_change_timeout_ms` with `conclave propose limit`.".to_owned()
-    };
+    });
     Some(Finding {
         severity: Severity::Notice,
         condition: "timeout-grown",
@@ -91,19 +93,35 @@ fn learned_timeout_ms(cluster: &Cluster<'_>) -> Option<u64> {
     learned.into_iter().nth_back(cluster.sizes.f_plus_one() - 1)
 }
 
-/// Names one timeout for both findings, so that they do not contradict each other.
-fn raise_timeout(cluster: &Cluster<'_>) -> String {
-    let needed_ms = slowest_transfer(cluster).map(|it| it.took_ms);
-    let timeout_ms =
-        needed_ms.unwrap_or_default().min(ADVISED_TIMEOUT_MAX_MS).next_multiple_of(1000);
-    format!(
+/// The longest that any replica has lately needed to reach a quorum, as advice. Both findings name it, so that they do not
+/// contradict each other.
+fn raise_timeout(cluster: &Cluster<'_>) -> Option<String> {
+    let needed_ms = |row: &DetailedStatus| {
+        let slow = row
+            .details
+            .as_ref()?
+            .slow_transfers
+            .iter()
+            .filter(|(id, _)| cluster.row(**id).is_some());
+        let mut times = Vec::from_iter(slow.map(|(_, it)| it.took_ms));
+        times.sort_unstable();
+        times.into_iter().nth_back(cluster.rows.len() - cluster.sizes.quorum())
+    };
+    let timeout_ms = cluster
+        .rows
+        .iter()
+        .filter_map(needed_ms)
+        .max()?
+        .min(ADVISED_TIMEOUT_MAX_MS)
+        .next_multiple_of(1000);
+    Some(format!(
         "let an owner raise the timeout with `conclave propose limit view_change_timeout_ms={timeout_ms}`."
-    )
+    ))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::{details, found, healthy};
+    use super::super::tests::{details, found, healthy, said};
 
     #[test]
     fn a_slow_link_is_named_with_both_its_ends() {
@@ -115,7 +133,9 @@ mod tests {
         assert_eq!(conditions, ["slow-link"]);
         let links = "from acme (0) to acme (1), acme (3), and from acme (2) to acme (0)";
         assert!(text.contains(links) && text.contains("1024 KiB took 12.6 s"), "{text}");
-        assert!(text.contains("view_change_timeout_ms=13000`"), "{text}");
+        assert!(text.contains("view_change_timeout_ms=2000`"), "no quorum needs replica 3: {text}");
+        rows[0].details = None;
+        assert!(found(&rows).1.contains("keep the timeout"));
     }
 
     #[test]
@@ -133,6 +153,7 @@ mod tests {
     #[test]
     fn a_leader_is_slow_only_if_every_quorum_needs_a_saturated_link() {
         let mut rows = healthy(1000);
+        said(&mut rows[0]).engine.role = "primary".to_owned();
         let link = r#"{"bytes":625000,"took_ms":10000}"#;
         rows[0].details = details(&format!(r#"{{"saturated_links":{{"3":{link}}}}}"#));
         rows[1].details = details(&format!(r#"{{"saturated_links":{{"2":{link},"3":{link}}}}}"#));

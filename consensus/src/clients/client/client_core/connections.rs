@@ -115,8 +115,10 @@ impl<C: Callers> ClientCore<C> {
         self.follow(now_ms);
     }
 
-    /// Takes the round-trip time to the farthest replica, by which reads wait longer before they are ordered.
+    /// Takes the round-trip time to a quorum, which lengthens the waits for replies.
     pub fn set_round_trip(&mut self, round_trip_ms: u64) {
+        self.round_trip_ms = round_trip_ms;
+        self.session.iter_mut().for_each(|session| session.set_round_trip(round_trip_ms));
         self.quorum_reader.set_round_trip(round_trip_ms);
         self.page_reader.set_round_trip(round_trip_ms);
     }

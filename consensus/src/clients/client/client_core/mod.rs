@@ -59,6 +59,7 @@ pub struct ClientCore<C: Callers> {
     members: Arc<MemberKeys>,
     observes: bool,
     replicas: BTreeMap<ReplicaId, Replica>,
+    round_trip_ms: u64,
     /// When replicas are next asked again for ends of epochs.
     ask_ends_ms: u64,
     /// When the copies of requests that wait in `replicas` have to leave.
@@ -109,6 +110,7 @@ impl<C: Callers> ClientCore<C> {
             settings: Settings { epoch: Epoch(0), version: ClusterVersion::FIRST, limits },
             replicas: members.members().iter().map(|it| (it.id, Replica::new(!observes))).collect(),
             observes,
+            round_trip_ms: 0,
             ask_ends_ms: 0,
             copies_ms: None,
             session: None,

@@ -43,6 +43,7 @@ impl<C: Callers> ClientCore<C> {
             nonce,
             now_ms,
         );
+        session.set_round_trip(self.round_trip_ms);
         // The replicas have the opening already, and need only the questions of a new connection.
         let is_submit =
             |it: &Event| matches!(it, Event::Send { frame: ClientFrame::Submit { .. }, .. });

@@ -15,6 +15,11 @@ use conclave_crypto::{mistake, reached};
 const FALLBACK_RESENDS_MAX: u32 = 3;
 
 impl ClientSession {
+    /// Takes the round-trip time to a quorum. A window could not grow if replies took longer than it remembers them.
+    pub(crate) fn set_round_trip(&mut self, round_trip_ms: u64) {
+        self.windows.iter_mut().for_each(|window| window.round_trip_ms = round_trip_ms);
+    }
+
     pub(super) fn open(&mut self, close: Option<SessionId>, attempts: u32, now_ms: u64) {
         let body = RequestBody::OpenSession { opened: self.state.opened, close, nonce: self.nonce };
         self.send_opening(body, attempts, now_ms);

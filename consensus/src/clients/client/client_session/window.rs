@@ -7,7 +7,7 @@
 //! A window has one timer, for its oldest request. When that expires the window is *overdue*: it admits nothing new and
 //! repeats only this request, so an outage costs the same however many callers wait.
 
-use crate::common::response_time::ResponseTime;
+use crate::common::response_time::{ResponseTime, timeout_at_distance_ms};
 use crate::common::size::{LARGE_BYTES, Size, slow_link_ms};
 use conclave_crypto::mistake;
 use std::collections::{BTreeMap, VecDeque};
@@ -23,6 +23,8 @@ const LARGE_WAIT_FACTOR: u64 = 16;
 pub(super) struct Window {
     size: Size,
     timeout_ms: u64,
+    /// The round-trip time to a quorum.
+    pub(super) round_trip_ms: u64,
     /// The bytes of each request, by its number.
     requests: BTreeMap<u64, usize>,
     /// The bytes of these, and of those that are admitted and not sent yet.
@@ -55,6 +57,7 @@ impl Window {
         Self {
             size,
             timeout_ms,
+            round_trip_ms: 0,
             requests: BTreeMap::new(),
             bytes: 0,
             completed: VecDeque::new(),
@@ -69,6 +72,10 @@ impl Window {
 
     pub(super) fn set_timeout(&mut self, timeout_ms: u64) {
         self.timeout_ms = timeout_ms;
+    }
+
+    fn timeout_ms(&self) -> u64 {
+        timeout_at_distance_ms(self.timeout_ms, self.round_trip_ms)
     }
 
     pub(super) fn numbers(&self) -> impl Iterator<Item = u64> + '_ {
@@ -156,7 +163,7 @@ impl Window {
         now_ms: u64,
     ) -> bool {
         let Some(mut timer) = self.timer else { return false };
-        let least_ms = self.timeout_ms.saturating_mul(4) + self.unmeasured_ms(replicas);
+        let least_ms = self.timeout_ms().saturating_mul(4) + self.unmeasured_ms(replicas);
         let latest_ms = timer.since_ms + self.response_time.timeout_ms(least_ms, 0, u64::MAX / 2);
         let deferred_ms = transfer_ms
             .map(|at_ms| latest_ms.min(at_ms + self.wait_ms(timer.resends, replicas)))
@@ -176,7 +183,7 @@ impl Window {
             Some((at_ms, sum)) if *at_ms == now_ms => *sum += bytes,
             Some(_) | None => self.completed.push_back((now_ms, bytes)),
         }
-        self.response_time.smooth(took_ms.min(self.timeout_ms.saturating_mul(8)));
+        self.response_time.smooth(took_ms.min(self.timeout_ms().saturating_mul(8)));
         if !was_resent {
             self.response_time.raise(took_ms);
             self.measured_bytes = self.measured_bytes.max(bytes);
@@ -191,12 +198,12 @@ impl Window {
     /// The wait before the next resend: half the view-change timeout, or twice the time that replies take if that is
     /// longer, doubled with each resend.
     pub(super) fn wait_ms(&self, resends: u32, replicas: usize) -> u64 {
-        let small_ms = self.timeout_ms.saturating_mul(4).max(RESEND_WAIT_MAX_MS);
+        let small_ms = self.timeout_ms().saturating_mul(4).max(RESEND_WAIT_MAX_MS);
         let most_ms = match self.size {
             Size::Small => small_ms,
             Size::Large => small_ms.saturating_mul(LARGE_WAIT_FACTOR),
         };
-        let least_ms = (self.timeout_ms / 2).max(1) + self.unmeasured_ms(replicas);
+        let least_ms = (self.timeout_ms() / 2).max(1) + self.unmeasured_ms(replicas);
         self.response_time.timeout_ms(least_ms, resends, most_ms)
     }
 
@@ -208,7 +215,7 @@ impl Window {
 
     fn expire(&mut self, now_ms: u64) {
         while let Some(&(at_ms, bytes)) = self.completed.front()
-            && at_ms + self.timeout_ms < now_ms
+            && at_ms + self.timeout_ms() < now_ms
         {
             self.completed.pop_front();
             self.completed_bytes -= bytes;

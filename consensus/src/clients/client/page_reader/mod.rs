@@ -165,7 +165,7 @@ impl<T> PageReader<T> {
         self.voters.view_change_timeout_ms = view_change_timeout_ms;
     }
 
-    /// Takes the round-trip time to the farthest voter.
+    /// Takes the round-trip time to a quorum.
     pub(crate) fn set_round_trip(&mut self, round_trip_ms: u64) {
         self.voters.round_trip_ms = round_trip_ms;
     }
