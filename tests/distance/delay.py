@@ -2,8 +2,8 @@
 
     unshare --net --map-root-user python3 delay.py MILLISECONDS COMMAND...
 
-The packets pass through a TUN device, because not every kernel has netem. HTTP is not delayed: gateways and the
-replicas' own ports are near their users.
+The packets pass through a TUN device, because not every kernel has netem. HTTP is not delayed:
+gateways and the replicas' own ports are near their users.
 """
 
 import fcntl
