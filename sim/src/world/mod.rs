@@ -37,7 +37,7 @@ use super::plan::unequal::Unequal;
 use super::plan::{Fault, Plan};
 use super::random::Random;
 use super::story::{Next, Story};
-use crate::adversary::splicer;
+use crate::adversary::{change_pipeliner, splicer};
 use crate::client::coordination;
 use crate::fabric::trace::Trace;
 use crate::node::home::Standing;
@@ -224,6 +224,10 @@ impl<E: Simulated> World<E> {
         fabric.schedule(plan.heal_at, Event::Heal);
         let faults = faults.into_iter().map(|(_, fault)| Some(fault)).collect();
         let splices = plan.traitors.iter().any(|(_, attacks)| attacks.contains(&splicer::NAME));
+        let pipelines = plan.traitors.iter().any(|(_, it)| it.contains(&change_pipeliner::NAME));
+        if pipelines && plan.story.as_ref().is_some_and(|(it, _)| it.name == "liar-leads") {
+            nodes.iter_mut().for_each(|node| node.execution = change_pipeliner::SLOW_LEDGER);
+        }
         let told_by = plan.heal_at + STORY;
         let story = plan.story.and_then(|(tale, random)| E::told(tale.tell, random));
         let mut world = Self {
