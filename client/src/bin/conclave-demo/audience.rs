@@ -13,7 +13,7 @@ use super::slides;
 use super::story::{ORGANIZATIONS, Story};
 use super::traitor::PROGRAM;
 
-/// The longest time for which writes pause while a replica restarts as a traitor.
+/// The longest wait for a replica that restarts as a traitor, or after it was one.
 const RESTART_MAX: Duration = Duration::from_secs(10);
 
 /// The least time between two rejoins of one replica. An audience that wipes disks does not wait for the default of ten
@@ -108,8 +108,13 @@ impl Audience {
     }
 
     async fn act(&mut self, id: usize, act: Act) -> Result<&'static str, Failure> {
+        let has_lied = self.harms[id] == Harm::Lies;
         if act != Act::Cut {
             self.repair(id).await?;
+        }
+        if act == Act::Repair && has_lied {
+            // A former liar may have to rejoin. That moves the lead, which must not happen after the next act has chosen the primary.
+            self.until_it_votes(id).await;
         }
         let (harm, said) = match act {
             Act::Repair => (Harm::None, "its replica runs as it should"),
@@ -154,6 +159,14 @@ impl Audience {
         Ok(())
     }
 
+    /// The wait is limited, because a replica cannot vote while the audience keeps too many others down.
+    async fn until_it_votes(&mut self, id: usize) {
+        let votes = self
+            .cluster
+            .until("the replica to vote", |rows| rows[id].as_ref()?.engine.normal.then_some(()));
+        let _ = tokio::time::timeout(RESTART_MAX, votes).await;
+    }
+
     /// Wipes the disk of a replica, if all others vote. If two replicas had forgotten their votes at the same time, the
     /// cluster could never decide anything again.
     async fn wipe(&mut self, id: usize) -> Result<&'static str, Failure> {
@@ -188,12 +201,8 @@ impl Audience {
         // A replica that does not lead proposes no batches, so it lies about checkpoints.
         node.arguments = if leads { Vec::new() } else { vec!["--attack", "checkpoints"] };
         node.start()?;
-        // Writes stay paused until the replica votes again. The wait is limited, because the replica cannot vote while the
-        // audience keeps too many others down.
-        let votes = self
-            .cluster
-            .until("the traitor to vote", |rows| rows[id].as_ref()?.engine.normal.then_some(()));
-        let _ = tokio::time::timeout(RESTART_MAX, votes).await;
+        // Writes stay paused until then.
+        self.until_it_votes(id).await;
         Ok(if leads {
             "its replica now proposes different contents for one block"
         } else {
