@@ -649,8 +649,10 @@ impl<E: Simulated> World<E> {
     fn watch(&mut self) {
         let Some(healed) = self.healed_at else { return };
         let now = self.fabric.now;
-        // On slow links a learned timeout is as long as a transfer, and those are counted instead.
-        let learned_ms = if self.slow.is_some() { 0 } else { self.learned_ms };
+        // On slow links a learned timeout is as long as a transfer, and those are counted instead. Raft's has a cap,
+        // which the bound includes.
+        let is_counted = self.slow.is_some() || !self.fabric.genesis.faults().replicas_may_lie();
+        let learned_ms = if is_counted { 0 } else { self.learned_ms };
         let base_ms = liveness::bound_ms(self.f, learned_ms.max(self.timeout() / 1000))
             * self.patience
             + if E::PROTOCOL.rotates() { self.junk_ms() } else { 0 };

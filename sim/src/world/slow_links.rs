@@ -116,7 +116,11 @@ impl<E: Simulated> World<E> {
     /// Reports a timeout that liars alone have raised.
     pub(super) fn watch_timeouts(&mut self) {
         let learned_ms = self.learned_timeout_ms();
-        if self.fabric.checks.roles().has_only_liars && learned_ms > self.timeout() / 1000 {
+        let may_lie = self.fabric.genesis.faults().replicas_may_lie();
+        if may_lie
+            && self.fabric.checks.roles().has_only_liars
+            && learned_ms > self.timeout() / 1000
+        {
             self.report(
                 LIARS_RAISE_NOTHING,
                 format!("a correct replica has learned {learned_ms} ms"),
