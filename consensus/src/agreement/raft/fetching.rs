@@ -97,10 +97,12 @@ impl Fetching {
 
     /// Notes that entries above `after` are asked for.
     fn ask(&mut self, after: Sequence, now_ms: u64) {
-        if self.unanswered == 0
-            && let Some(response_time) = &mut self.response_time
-        {
-            response_time.decay();
+        if self.unanswered == 0 {
+            // The silence after a short run is not the link's. If it counted, each wait would make the next one longer.
+            self.awaited_ms = now_ms;
+            if let Some(response_time) = &mut self.response_time {
+                response_time.decay();
+            }
         }
         self.unanswered += 1;
         (self.asked, self.run_bytes, self.moved_ms) = (after, 0, now_ms);
