@@ -771,8 +771,7 @@ const ALL: &[Mistake] = &[
     mistake(
         "raft-earlier-leader-heard",
         "a follower listens to the leader of an earlier term",
-        // The engine asserts that its term does not fall, before the simulator can see it fall.
-        &["election safety", "log matching", "nothing panics", "state machine safety"],
+        &["election safety", "log matching", "monotonic view and height", "state machine safety"],
         RAFT,
     ),
     mistake(

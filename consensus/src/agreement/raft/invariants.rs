@@ -5,6 +5,7 @@
 
 use super::{Raft, Role};
 use crate::common::types::{ReplicaId, Sequence, Term};
+use conclave_crypto::mistake;
 
 /// The state before a step, which the step may only move forward.
 pub(super) struct Before {
@@ -21,7 +22,9 @@ impl Raft {
 
     /// After every step: Figure 2's rules for the term and the vote, and Figure 3's Leader Append-Only.
     pub(super) fn assert_step(&self, before: &Before) {
-        assert!(self.term >= before.term, "the term falls from {}: {self}", before.term);
+        // The simulator's own check has to catch that mistake.
+        let is_monotonic = self.term >= before.term || mistake!("raft-earlier-leader-heard");
+        assert!(is_monotonic, "the term falls from {}: {self}", before.term);
         if self.term == before.term {
             assert!(
                 before.vote.is_none() || before.vote == self.vote,
