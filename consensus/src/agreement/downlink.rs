@@ -22,9 +22,6 @@ const GAP_MS_MAX: u64 = 100;
 #[derive(Debug, Default)]
 pub(crate) struct Downlink {
     transfers: BTreeMap<ReplicaId, Transfer>,
-    round_trips_ms: BTreeMap<ReplicaId, u64>,
-    /// The same times, sorted.
-    longest_first_ms: Vec<u64>,
 }
 
 #[derive(Debug, Default)]
@@ -43,12 +40,7 @@ impl Downlink {
     /// Looks at the connections to these peers. [`Self::tick`] has to follow.
     pub(crate) fn observe(&mut self, links: &dyn Links, peers: impl Iterator<Item = ReplicaId>) {
         let mut before = std::mem::take(&mut self.transfers);
-        let known_ms = std::mem::take(&mut self.round_trips_ms);
         for peer in peers {
-            // A peer that has crashed is no nearer than before.
-            let measured_ms = Some(links.round_trip_ms(peer)).filter(|_| links.is_connected(peer));
-            self.round_trips_ms
-                .extend(measured_ms.or(known_ms.get(&peer).copied()).map(|it| (peer, it)));
             let bytes @ 1.. = links.arriving_bytes(peer) else { continue };
             let mut transfer =
                 before.remove(&peer).filter(|it| it.bytes <= bytes).unwrap_or_default();
@@ -61,8 +53,6 @@ impl Downlink {
             }
             self.transfers.insert(peer, Transfer { bytes, ..transfer });
         }
-        self.longest_first_ms = self.round_trips_ms.values().copied().collect();
-        self.longest_first_ms.sort_unstable_by(|a, b| b.cmp(a));
     }
 
     /// Lets this time pass.
@@ -96,16 +86,6 @@ impl Downlink {
             self.transfers.iter().filter(move |(_, it)| it.is_sending && it.lasted_ms >= least_ms);
         slow.map(|(peer, _)| *peer)
     }
-
-    /// The round-trip time to this peer.
-    pub(crate) fn round_trip_ms(&self, peer: ReplicaId) -> u64 {
-        self.round_trips_ms.get(&peer).copied().unwrap_or(0)
-    }
-
-    /// The longest round-trip time without those of the f farthest peers, which may lie and which no quorum needs.
-    pub(crate) fn distance_ms(&self, f: usize) -> u64 {
-        self.longest_first_ms.get(f).copied().unwrap_or(0)
-    }
 }
 
 #[cfg(test)]
@@ -124,10 +104,6 @@ mod tests {
             false
         }
 
-        fn round_trip_ms(&self, peer: ReplicaId) -> u64 {
-            peer.0.into()
-        }
-
         fn arriving_bytes(&self, _: ReplicaId) -> u64 {
             self.0
         }
@@ -142,13 +118,6 @@ mod tests {
             downlink.is_sending(ReplicaId(1))
         });
         (sending.count(), downlink.is_slow_for(1_000))
-    }
-
-    #[test]
-    fn f_peers_cannot_make_a_cluster_seem_distant() {
-        let mut downlink = Downlink::default();
-        downlink.observe(&Arriving(0), [30, 9_000, 20].into_iter().map(ReplicaId));
-        assert_eq!(downlink.distance_ms(1), 30);
     }
 
     #[test]

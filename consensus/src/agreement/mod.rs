@@ -23,6 +23,7 @@ pub mod pbft;
 pub mod raft;
 pub mod replica;
 pub mod requests;
+mod round_trips;
 pub mod statements;
 pub mod tendermint;
 mod verifier;

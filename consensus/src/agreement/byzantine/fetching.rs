@@ -43,7 +43,7 @@ impl<E: Hooks> Core<E> {
     fn wait_ms(&self, peer: ReplicaId, wait_ms: u64) -> u64 {
         let timeout_ms = self.learned_timeout_ms();
         wait_ms * timeout_ms / self.base_timeout_ms()
-            + self.downlink.round_trip_ms(peer).min(timeout_ms)
+            + self.round_trips.to_peer_ms(peer).min(timeout_ms)
     }
 
     /// Whether the link carries a batch already, or is about to. That may well be the one that is missing.

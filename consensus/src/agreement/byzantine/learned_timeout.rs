@@ -31,7 +31,7 @@ pub(super) struct LearnedTimeout {
     /// When the last of them failed, or the timeout was last halved.
     calm_since_ms: u64,
     /// When a transfer was last too slow for the base timeout.
-    slow_link_ms: Option<u64>,
+    last_slow_ms: Option<u64>,
     /// Since when every wait would have fitted twice into half of the timeout, and the longest of these waits.
     quick_since_ms: u64,
     longest_wait_ms: u64,
@@ -48,7 +48,7 @@ impl<E: Hooks> Core<E> {
         let core = engine.core_mut();
         let (base_ms, now_ms) = (core.base_timeout_ms(), core.now_ms);
         if core.downlink.is_slow_for(base_ms) {
-            core.timeout.slow_link_ms = Some(now_ms);
+            core.timeout.last_slow_ms = Some(now_ms);
         }
         if !waits && core.queue.is_empty() {
             core.timeout.idle_ms = now_ms;
@@ -107,9 +107,9 @@ impl LearnedTimeout {
     /// Notes the longest present wait. Returns whether a disturbance is over, and lowers the timeout then.
     fn on_wait(&mut self, wait_ms: u64, base_ms: u64, now_ms: u64) -> bool {
         let timeout_ms = self.get(base_ms);
-        self.slow_link_ms.take_if(|it| now_ms - *it >= timeout_ms.saturating_mul(CALM_TIMEOUTS));
+        self.last_slow_ms.take_if(|it| now_ms - *it >= timeout_ms.saturating_mul(CALM_TIMEOUTS));
         self.longest_wait_ms = self.longest_wait_ms.max(wait_ms);
-        let is_quick = wait_ms <= timeout_ms / 4 && self.slow_link_ms.is_none();
+        let is_quick = wait_ms <= timeout_ms / 4 && self.last_slow_ms.is_none();
         let is_over = is_quick
             && now_ms - self.quick_since_ms >= RECOVERY_TIMEOUTS * base_ms
             && !mistake!("timeout-outlasts-its-cause");
@@ -162,10 +162,10 @@ mod tests {
 
     #[test]
     fn ten_quick_seconds_lower_the_timeout_to_what_they_needed_unless_a_link_was_slow() {
-        for (wait_ms, slow_link_ms, expected_ms) in
+        for (wait_ms, last_slow_ms, expected_ms) in
             [(0, None, 1_000), (1_200, None, 4_000), (9_000, None, 32_000), (0, Some(0), 32_000)]
         {
-            let mut timeout = LearnedTimeout { slow_link_ms, ..after((0..7).cycle().take(15)) };
+            let mut timeout = LearnedTimeout { last_slow_ms, ..after((0..7).cycle().take(15)) };
             assert!(!timeout.on_wait(wait_ms, BASE_MS, 9_999));
             timeout.on_wait(0, BASE_MS, 10_000);
             assert_eq!(timeout.get(BASE_MS), expected_ms, "after a wait of {wait_ms} ms");

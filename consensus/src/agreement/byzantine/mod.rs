@@ -64,6 +64,7 @@ use crate::agreement::evidence::Subject;
 use crate::agreement::links::Links;
 use crate::agreement::marks::Marks;
 use crate::agreement::requests::{Pace, RequestQueue};
+use crate::agreement::round_trips::RoundTrips;
 use crate::agreement::statements::certificate::{CommitCertificate, Keys};
 use crate::common::configuration::Configuration;
 use crate::common::epoch_ends::EpochEnds;
@@ -230,6 +231,7 @@ pub(crate) struct Core<E: Hooks> {
     pub(crate) marks: Marks,
     catch_up: CatchUp,
     downlink: Downlink,
+    round_trips: RoundTrips,
     patience: Patience,
     timeout: LearnedTimeout,
     early: BTreeMap<ReplicaId, Early<E::Message>>,
@@ -321,7 +323,7 @@ impl<E: Hooks> Core<E> {
 
     /// The round-trip time to a quorum.
     pub(crate) fn distance_ms(&self) -> u64 {
-        self.downlink.distance_ms(self.sizes().f())
+        self.round_trips.to_quorum_ms(self.sizes().f())
     }
 
     /// The base timeout, or a longer one if correct leaders have needed that.
@@ -349,6 +351,7 @@ impl<E: Hooks> Core<E> {
         self.queue.hold_large(pace.awaits_acknowledgements(links, self.id, &self.membership));
         let others = || self.membership.ids().filter(|id| *id != self.id);
         self.downlink.observe(links, others());
+        self.round_trips.observe(links, others());
         self.timeout.disconnected = others().filter(|id| !links.is_connected(*id)).collect();
     }
 

@@ -180,6 +180,7 @@ impl<E: Hooks> Core<E> {
             marks: Marks::new(genesis.limits.checkpoint_interval, tip.height),
             catch_up: CatchUp::default(),
             downlink: Default::default(),
+            round_trips: Default::default(),
             patience: Default::default(),
             timeout: LearnedTimeout::default(),
             early: BTreeMap::new(),

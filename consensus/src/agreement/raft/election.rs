@@ -112,7 +112,7 @@ impl Raft {
 
     /// The round-trip time to a majority.
     pub(super) fn distance_ms(&self) -> u64 {
-        self.downlink.distance_ms((self.peers.others.len() + 1).saturating_sub(self.majority()))
+        self.round_trips.to_quorum_ms((self.peers.others.len() + 1).saturating_sub(self.majority()))
     }
 
     /// Whether no entry of this term was executed here. One that was decided is not enough: a leader whose disk is too

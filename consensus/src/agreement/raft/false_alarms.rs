@@ -30,7 +30,7 @@ pub(super) struct FalseAlarms {
     doublings: u32,
     changed_ms: u64,
     /// When a link was last too slow for the plain timeout.
-    slow_link_ms: Option<u64>,
+    last_slow_ms: Option<u64>,
 }
 
 impl FalseAlarms {
@@ -59,16 +59,16 @@ impl FalseAlarms {
 
     /// Notes that a link is too slow for the plain timeout.
     pub(super) fn on_slow_link(&mut self, now_ms: u64) {
-        self.slow_link_ms = Some(now_ms);
+        self.last_slow_ms = Some(now_ms);
     }
 
     /// Forgets a suspect whose connection has ended, and lowers the timeout after a time without false alarms.
     pub(super) fn tick(&mut self, links: &dyn Links, election_timeout_ms: u64, now_ms: u64) {
         self.suspect.take_if(|suspect| !links.is_connected(*suspect));
         let long_ms = (election_timeout_ms << self.doublings) * CALM_TIMEOUTS;
-        self.slow_link_ms.take_if(|slow_ms| now_ms - *slow_ms >= long_ms);
+        self.last_slow_ms.take_if(|slow_ms| now_ms - *slow_ms >= long_ms);
         let has_recovered = now_ms - self.changed_ms >= election_timeout_ms * RECOVERY_TIMEOUTS;
-        if has_recovered && self.slow_link_ms.is_none() && !mistake!("raft-pauses-are-remembered") {
+        if has_recovered && self.last_slow_ms.is_none() && !mistake!("raft-pauses-are-remembered") {
             self.doublings = 0;
         } else if now_ms - self.changed_ms >= long_ms {
             (self.doublings, self.changed_ms) = (self.doublings.saturating_sub(1), now_ms);

@@ -94,6 +94,7 @@ use crate::agreement::installation::Installation;
 use crate::agreement::links::Links;
 use crate::agreement::marks::Marks;
 use crate::agreement::requests::RequestQueue;
+use crate::agreement::round_trips::RoundTrips;
 use crate::common::in_flight::Payload;
 use crate::common::membership::{Genesis, Member, Membership};
 use crate::common::roster::{Roster, Stage};
@@ -153,6 +154,7 @@ pub struct Raft {
     following: Following,
     fetching: Fetching,
     downlink: Downlink,
+    round_trips: RoundTrips,
     checkpoints: Checkpoints,
     checkpoint_lag: CheckpointLag,
     installation: Installation,
@@ -409,6 +411,7 @@ impl Engine for Raft {
 
     fn observe_links(&mut self, links: &dyn Links) {
         self.downlink.observe(links, self.peers.others.iter().copied());
+        self.round_trips.observe(links, self.peers.others.iter().copied());
         self.await_slow_entries(links);
         self.false_alarms.tick(links, self.election_timeout_ms(), self.now_ms);
         if self.false_alarms.doublings() > 0

@@ -247,6 +247,7 @@ impl Raft {
             terms_in_vain: 0,
             backoff_changed_ms: 0,
             downlink: Default::default(),
+            round_trips: Default::default(),
             false_alarms: Default::default(),
             gave_way_in: None,
             persists: 0,
