@@ -2,7 +2,7 @@
 
 use super::{Mistake, SEED, Shape, mistake};
 use crate::plan::unequal::Unequal::{
-    self, Calls, Clients, Drip, Junk, Pauses, SlowMember, SlowPeer,
+    self, Calls, Clients, Drip, Junk, Needed, Pauses, SlowMember, SlowPeer,
 };
 use crate::world::unequal::{RETURNS_QUICKLY, SHARES_OVERLOAD, TIMEOUTS_RECOVER, USES_CAPACITY};
 use conclave_config::Protocol;
@@ -71,6 +71,18 @@ pub(super) const ALL: &[Mistake] = &[
         "fetches wait for as long as a liar sends bytes",
         &[RETURNS_QUICKLY],
         &[of(Junk)],
+    ),
+    mistake(
+        "needed-replica-awaits-bytes",
+        "fetches wait for a liar's bytes although the others need this replica's CHECKPOINT",
+        &[RETURNS_QUICKLY],
+        &[of(Needed)],
+    ),
+    mistake(
+        "raft-silence-counts-as-response-time",
+        "each wait of a follower for entries lengthens the next one",
+        &[RETURNS_QUICKLY],
+        &[Shape { protocol: Protocol::Raft, ..of(SlowMember) }],
     ),
     mistake(
         "timeout-outlasts-its-cause",

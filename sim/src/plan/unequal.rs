@@ -47,6 +47,8 @@ pub enum Unequal {
     Drip,
     /// The same, and the frame comes as quickly as over a slow link
     Junk,
+    /// The same, and that peer withholds its checkpoints, so that the others need the member
+    Needed,
     /// One member after the other is paused
     Pauses,
 }
@@ -55,7 +57,8 @@ impl Unequal {
     /// Whether this can occur with this protocol. With Raft nobody lies, and a follower fetches from its leader.
     #[must_use]
     pub fn occurs_with(self, protocol: Protocol) -> bool {
-        protocol != Protocol::Raft || !matches!(self, Self::SlowPeer | Self::Drip | Self::Junk)
+        protocol != Protocol::Raft
+            || !matches!(self, Self::SlowPeer | Self::Drip | Self::Junk | Self::Needed)
     }
 
     /// The command-line arguments that ask for this.
@@ -128,8 +131,15 @@ fn add_load(plan: &mut Plan, unequal: Unequal, random: &mut Random) {
             plan.clients = vec![steady(plan.heal_at / pause, pause, 8, bytes as usize)];
             plan.faults.push(absence);
         }
-        Unequal::Drip | Unequal::Junk => {
-            let seconds = if unequal == Unequal::Junk { 33 } else { 3 };
+        Unequal::Drip | Unequal::Junk | Unequal::Needed => {
+            if unequal == Unequal::Needed {
+                plan.traitors.push((1, vec!["checkpoint-withholder"]));
+            }
+            let seconds = match unequal {
+                Unequal::Junk => 33,
+                Unequal::Needed => 5,
+                _ => 3,
+            };
             (plan.heal_at, plan.tick) = (RETURNS + seconds * SECOND, 20_000);
             plan.clients = vec![steady(14, SECOND / 3, 1, 0)];
             plan.faults.push(absence);

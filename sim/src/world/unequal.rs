@@ -31,7 +31,7 @@ impl<E: Simulated> World<E> {
                 self.fabric.limit_link(Some(peer), last, SLOW_BYTES_PER_MS / 4);
             }
             Some(Unequal::Drip) => self.fabric.junk = [(1, JUNK_RATES[0])].into(),
-            Some(Unequal::Junk) => self.fabric.junk = [(1, JUNK_RATES[1])].into(),
+            Some(Unequal::Junk | Unequal::Needed) => self.fabric.junk = [(1, JUNK_RATES[1])].into(),
             Some(Unequal::Pauses) | None => {}
         }
     }
@@ -42,6 +42,16 @@ impl<E: Simulated> World<E> {
             Some(Unequal::Clients | Unequal::Calls) => self.judge_waits(),
             Some(Unequal::SlowMember | Unequal::SlowPeer | Unequal::Drip | Unequal::Junk) => {
                 self.judge_return()
+            }
+            Some(Unequal::Needed) => {
+                let unstable =
+                    self.nodes[0].status().map_or(u64::MAX, |it| it.decided.0 - it.stable.0);
+                self.expect_at_most(
+                    RETURNS_QUICKLY,
+                    "the blocks above the stable checkpoint",
+                    unstable,
+                    0,
+                );
             }
             Some(Unequal::Pauses) => {
                 let (learned_ms, base_ms) = (self.learned_timeout_ms(), self.timeout() / 1000);

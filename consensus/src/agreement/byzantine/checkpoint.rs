@@ -357,6 +357,12 @@ impl<E: Hooks> Core<E> {
         newest.filter_map(|votes| votes.get(&id)).take(4).cloned().map(Shared::Checkpoint).collect()
     }
 
+    /// The lowest checkpoint above the delivered batches that a correct peer has signed, and that is not stable.
+    pub(super) fn unstable_checkpoint_ahead(&self) -> Option<Sequence> {
+        let mut ahead = self.checkpoints.votes.range(self.low.max(self.delivered).next()..);
+        ahead.find(|(_, votes)| votes.len() > self.sizes().f()).map(|(height, _)| *height)
+    }
+
     /// The newest CHECKPOINT of this member.
     pub(crate) fn newest_checkpoint_of(&self, member: ReplicaId) -> Option<Signed<CheckpointVote>> {
         self.checkpoints.newest.get(&member).cloned()

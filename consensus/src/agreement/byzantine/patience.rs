@@ -2,7 +2,8 @@
 //!
 //! On a slow link they should: the bytes are probably the batch that is missing, and a copy would only delay it. But a liar can
 //! send bytes that never become a batch. So the wait for the next delivery has a bound, and a short one wherever the delay could
-//! be held against a correct leader. Otherwise liars could raise the learned timeout.
+//! be held against a correct leader. Otherwise liars could raise the learned timeout. A replica whose CHECKPOINT the others
+//! need does not wait at all.
 
 use super::{Core, Hooks};
 use crate::common::types::{ReplicaId, Sequence};
@@ -29,6 +30,8 @@ pub(super) struct Patience {
     is_far_behind: bool,
     /// The peers whose transfers were lately slow, and until when that counts. Among f+1 of them one is correct.
     slow_peers: BTreeMap<ReplicaId, u64>,
+    /// The checkpoint that lacks a quorum while this replica is behind, and since when.
+    unstable: Option<(Sequence, u64)>,
     /// Whether the link is slow, and this replica can afford to wait for it.
     pub(super) holds: bool,
 }
@@ -36,6 +39,7 @@ pub(super) struct Patience {
 impl<E: Hooks> Core<E> {
     pub(super) fn tick_patience(engine: &mut E, step_ms: u64) {
         let core = engine.core_mut();
+        let is_needed = core.watch_checkpoints() && !mistake!("needed-replica-awaits-bytes");
         let (lag, n) =
             (core.reported_height().0.saturating_sub(core.delivered.0), core.sizes().n());
         let (f, slow_ms) = (core.sizes().f(), core.base_timeout_ms() / 4);
@@ -56,8 +60,18 @@ impl<E: Hooks> Core<E> {
         let lags_anyway = patience.is_far_behind || patience.slow_peers.len() > f;
         let Patience { waited_ms, slow_until_ms, .. } = *patience;
         engine.core_mut().patience.holds = core.now_ms < slow_until_ms
+            && !is_needed
             && (waited_ms < engine.patience_ms(lags_anyway)
                 || mistake!("endless-bytes-are-awaited"));
+    }
+
+    /// Returns whether the peers have waited a whole timeout for a CHECKPOINT, without which their window or epoch cannot end.
+    fn watch_checkpoints(&mut self) -> bool {
+        let (height, before) = (self.unstable_checkpoint_ahead(), self.patience.unstable);
+        let since_ms =
+            before.filter(|(it, _)| Some(*it) == height).map_or(self.now_ms, |(_, it)| it);
+        self.patience.unstable = height.map(|it| (it, since_ms));
+        self.now_ms >= since_ms + self.base_timeout_ms()
     }
 
     /// The height that f+1 voters have lately reported.

@@ -22,6 +22,7 @@ use crate::agreement::engine::{Effect, RUN_BLOCKS, RUN_BYTES, Reject, To};
 use crate::agreement::requests::slow_link_ms;
 use crate::common::response_time::ResponseTime;
 use crate::common::types::{ReplicaId, Sequence};
+use conclave_crypto::mistake;
 use std::collections::BTreeMap;
 
 /// The most entries that a host sends at a time: a run.
@@ -99,7 +100,9 @@ impl Fetching {
     fn ask(&mut self, after: Sequence, now_ms: u64) {
         if self.unanswered == 0 {
             // The silence after a short run is not the link's. If it counted, each wait would make the next one longer.
-            self.awaited_ms = now_ms;
+            if !mistake!("raft-silence-counts-as-response-time") {
+                self.awaited_ms = now_ms;
+            }
             if let Some(response_time) = &mut self.response_time {
                 response_time.decay();
             }
