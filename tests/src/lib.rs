@@ -34,6 +34,7 @@ pub mod quic;
 pub mod raw_client;
 pub mod recorder;
 mod running;
+pub mod shell;
 pub mod siege;
 mod skip;
 pub mod wait;

@@ -1,7 +1,7 @@
 //! Runs the commands of "Back up and restore" in `docs/operate/routine.md`.
 
-use super::shell::{Shell, blocks, matches};
 use super::{page, sections};
+use conclave_tests::shell::{Shell, blocks, matches};
 use conclave_tests::{Cluster, Setup, wait};
 
 /// Runs the blocks of a section beside the cluster's directory `net`, and compares their output with the page.

@@ -10,9 +10,9 @@ mod lock;
 mod watch;
 
 use super::page;
-use super::shell::{Shell, blocks, matches};
 use conclave_client::Client;
 use conclave_config::home::client_config::ClientHome;
+use conclave_tests::shell::{Shell, blocks, matches};
 use conclave_tests::{Cluster, binaries, command, wait};
 use std::fs;
 

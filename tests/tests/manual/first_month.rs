@@ -3,9 +3,9 @@
 
 use super::machines::Machines;
 use super::page;
-use super::shell::Shell;
 use super::tutorial::{adapted, between, follow};
 use conclave_config::Protocol;
+use conclave_tests::shell::Shell;
 use conclave_tests::wait;
 
 #[test]

@@ -2,9 +2,9 @@
 //!
 //! The first line of an `sh` block says where it runs. A `text` block is the output of the block before it.
 
-use super::shell::{Running, Shell, blocks, matches};
 use super::{page, rows};
 use conclave_tests::hosts::Network;
+use conclave_tests::shell::{Running, Shell, blocks, matches};
 use std::fs;
 use tempfile::TempDir;
 

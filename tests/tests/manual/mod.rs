@@ -10,7 +10,6 @@ mod machines;
 mod members;
 mod sealed;
 mod security;
-mod shell;
 mod tutorial;
 
 use std::path::Path;

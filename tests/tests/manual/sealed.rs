@@ -1,7 +1,7 @@
 //! Runs the commands of `docs/use/sealed.md`.
 
 use super::page;
-use super::shell::{Shell, blocks, matches};
+use conclave_tests::shell::{Shell, blocks, matches};
 use conclave_tests::{Cluster, Setup};
 
 #[test]

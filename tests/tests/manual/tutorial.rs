@@ -2,8 +2,8 @@
 
 use super::machines::Machines;
 use super::page;
-use super::shell::blocks;
 use conclave_config::Protocol;
+use conclave_tests::shell::blocks;
 
 /// The page for another protocol and name.
 pub(super) fn adapted(page: &str, protocol: Protocol, name: &str) -> String {

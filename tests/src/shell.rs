@@ -1,7 +1,7 @@
-//! Runs the commands that a page shows.
+//! Runs the commands that a page of the manual shows.
 
-use conclave_tests::binaries;
-use conclave_tests::command::{self, Outcome};
+use crate::binaries;
+use crate::command::{self, Outcome};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
@@ -10,43 +10,54 @@ use std::time::Duration;
 const BLOCK_TIME: Duration = Duration::from_secs(180);
 
 /// A directory and variables with which scripts run, and find the programs on their `PATH`.
-pub(super) struct Shell {
+pub struct Shell {
     directory: PathBuf,
     variables: String,
 }
 
 /// A node that a page leaves running.
-pub(super) struct Running(Child);
+pub struct Running(Child);
 
 impl Shell {
     /// `variables` are assignments, as in `ID=1 HOST=127.0.0.1`.
-    pub(super) fn new(directory: PathBuf, variables: &str) -> Self {
+    pub fn new(directory: PathBuf, variables: &str) -> Self {
         Self { directory, variables: variables.to_owned() }
+    }
+
+    /// The path of a file in its directory.
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.directory.join(name)
     }
 
     /// Runs a script, all of whose commands must succeed.
     #[track_caller]
-    pub(super) fn run(&self, script: &str) -> Outcome {
+    pub fn run(&self, script: &str) -> Outcome {
         self.attempt(script).succeeds()
     }
 
     /// Runs a script that may fail.
     #[track_caller]
-    pub(super) fn attempt(&self, script: &str) -> Outcome {
-        command::run_with_input(Path::new("sh"), self.arguments(script), "", BLOCK_TIME)
+    pub fn attempt(&self, script: &str) -> Outcome {
+        self.attempt_within(BLOCK_TIME, script)
+    }
+
+    /// As [`Self::attempt`], with a deadline of its own.
+    #[track_caller]
+    pub fn attempt_within(&self, limit: Duration, script: &str) -> Outcome {
+        command::run_with_input(Path::new("sh"), self.arguments(script), "", limit)
     }
 
     /// Starts a node so that it ends with this process, however that ends.
-    pub(super) fn start(&self, line: &str) -> Running {
+    pub fn start(&self, line: &str) -> Running {
         let script = format!("exec {} --stop-on-eof >node.log 2>&1", line.trim_end());
         let shell = Command::new("sh").args(self.arguments(&script)).stdin(Stdio::piped()).spawn();
         Running(shell.expect("a shell"))
     }
 
     /// Starts a command that runs until it is interrupted, with its output in a file.
-    pub(super) fn spawn(&self, line: &str, output: PathBuf) -> conclave_tests::Running {
+    pub fn spawn(&self, line: &str, output: PathBuf) -> crate::Running {
         let arguments = self.arguments(&format!("exec {line}"));
-        conclave_tests::Running::start(Command::new("sh").args(arguments), output)
+        crate::Running::start(Command::new("sh").args(arguments), output)
     }
 
     fn arguments(&self, script: &str) -> Vec<String> {
@@ -63,11 +74,12 @@ impl Shell {
 
 impl Running {
     /// Stops the node cleanly, by closing its standard input.
-    pub(super) fn stop(&mut self) {
+    pub fn stop(&mut self) {
         assert!(self.0.wait().expect("our own child").success());
     }
 
-    pub(super) fn ended(&mut self) -> Option<ExitStatus> {
+    /// The exit status, if the node has ended.
+    pub fn ended(&mut self) -> Option<ExitStatus> {
         self.0.try_wait().expect("our own child")
     }
 }
@@ -81,13 +93,13 @@ impl Drop for Running {
 }
 
 /// The language and the text of each fenced block.
-pub(super) fn blocks(text: &str) -> impl Iterator<Item = (&str, &str)> {
+pub fn blocks(text: &str) -> impl Iterator<Item = (&str, &str)> {
     let blocks = text.split("```").skip(1).step_by(2);
     blocks.map(|block| block.split_once('\n').expect("a block has lines"))
 }
 
 /// Whether a text is what the page shows, where `…` stands for anything.
-pub(super) fn matches(shown: &str, text: &str) -> bool {
+pub fn matches(shown: &str, text: &str) -> bool {
     let Some((start, rest)) = shown.split_once('…') else { return shown == text };
     let Some(text) = text.strip_prefix(start) else { return false };
     text.char_indices().any(|(at, _)| matches(rest, &text[at..]))
