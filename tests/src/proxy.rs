@@ -4,7 +4,7 @@ use crate::cluster::Cluster;
 use std::net::SocketAddr;
 use std::path::Path;
 
-pub use conclave_client::cli::proxy::{Link, Passed, Proxies};
+pub use conclave_client::cli::proxy::{Link, Passed, Proxies, behind};
 
 /// The port on which replicas behind proxies listen.
 const PORT: u16 = 27100;
@@ -120,6 +120,29 @@ mod tests {
             now if now == before.lost + 1 => Ok(()),
             now => Err(format!("{now} lost")),
         });
+    }
+
+    #[test]
+    fn clients_are_told_apart_and_share_the_bandwidth_of_their_replica() {
+        let (network, proxies, [replica, _], _) = two();
+        let front = SocketAddr::from((network.host(0), PORT + 1));
+        let delay = Duration::from_millis(50);
+        let ends = (front, replica.local_addr().expect("an address"));
+        assert!(proxies.relay_clients(0, ends, Link { delay, ..Link::GOOD }).is_ok());
+        // Each packet of one byte takes as long again as the delay.
+        proxies.limit_bandwidth(0, 20);
+        let start = std::time::Instant::now();
+        let clients = [1, 2].map(|byte| {
+            let client = std::net::UdpSocket::bind((network.host(50), 0)).expect("a socket");
+            client.send_to(&[byte], front).expect("sent");
+            client
+        });
+        for _ in &clients {
+            let (byte, hidden) = received(&replica, SOON).expect("a packet");
+            replica.send_to(&[byte], hidden).expect("sent");
+        }
+        assert_eq!(clients.map(|it| received(&it, SOON)), [Some((1, front)), Some((2, front))]);
+        assert!(start.elapsed() >= 5 * delay);
     }
 
     #[test]

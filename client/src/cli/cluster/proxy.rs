@@ -11,8 +11,8 @@
 //!           ◄──                                              ◄──
 //! ```
 //!
-//! Each direction of each pair is a [`Link`] that can be changed at any time. Clients are not behind
-//! proxies.
+//! Each direction of each pair is a [`Link`] that can be changed at any time. By default clients
+//! reach the replicas directly.
 
 use conclave_config::{ExitCode, genesis};
 use parking_lot::{Mutex, MutexGuard};
@@ -21,12 +21,13 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::net::UdpSocket;
+use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc, oneshot};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::cli::output::Failure;
 
@@ -36,6 +37,12 @@ const PACKET_MAX: usize = 65_535;
 const UNDER_WAY_MAX: usize = 8_192;
 /// The extra delay of a packet that is reordered, and of the second copy of one that is repeated.
 const OVERTAKEN: Duration = Duration::from_millis(15);
+/// The longest time for which a packet waits for bandwidth; it is dropped otherwise, as by a router whose buffer is full.
+const QUEUE_TIME_MAX: Duration = Duration::from_millis(100);
+/// A client's socket is closed when its replica has sent nothing for this time, by which the connection has timed out.
+const CLIENT_IDLE: Duration = Duration::from_secs(12);
+/// The number that stands for all clients at one end of a link.
+const CLIENTS: usize = usize::MAX;
 
 /// One direction between two replicas.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -103,12 +110,28 @@ pub fn behind(front: SocketAddr) -> SocketAddr {
 pub struct Proxies {
     replicas: usize,
     wires: Arc<SharedLinks>,
+    runtime: Handle,
     _stop: oneshot::Sender<()>,
 }
 
+#[derive(Default)]
 struct SharedLinks {
     links: Mutex<BTreeMap<(usize, usize), Link>>,
+    bottlenecks: Mutex<BTreeMap<End, Bottleneck>>,
     counters: Counters,
+}
+
+/// A replica as the sender or the receiver of packets.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum End {
+    Sender(usize),
+    Receiver(usize),
+}
+
+/// The bandwidth that all packets from a replica share, or all packets to it.
+struct Bottleneck {
+    bytes_per_second: u32,
+    busy_until: Instant,
 }
 
 impl Proxies {
@@ -155,15 +178,9 @@ impl Proxies {
     /// # Errors
     /// If an address is in use.
     pub fn start(fronts: &[SocketAddr], backs: Vec<SocketAddr>) -> Result<Self, Failure> {
-        let failed = |error| Failure::new(ExitCode::Io, format!("cannot place a proxy: {error}"));
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(failed)?;
         let entered = runtime.enter();
-        let bind = |address: SocketAddr| {
-            let socket = std::net::UdpSocket::bind(address)?;
-            socket.set_nonblocking(true)?;
-            Ok(Arc::new(UdpSocket::from_std(socket)?))
-        };
         let listeners: std::io::Result<Vec<_>> = fronts.iter().map(|front| bind(*front)).collect();
         let listeners = listeners.map_err(failed)?;
         let replicas = backs.len();
@@ -172,8 +189,7 @@ impl Proxies {
             .collect::<std::io::Result<BTreeMap<_, _>>>()
             .map_err(failed)?;
         drop(entered);
-        let wires =
-            Arc::new(SharedLinks { links: Mutex::default(), counters: Counters::default() });
+        let (wires, handle) = (Arc::new(SharedLinks::default()), runtime.handle().clone());
         let (stop, stopped) = oneshot::channel();
         let shared = Arc::clone(&wires);
         // The proxies have a thread of their own, so that packets pass whatever else this process does.
@@ -184,7 +200,35 @@ impl Proxies {
                 let _ = stopped.await;
             });
         });
-        Ok(Self { replicas, wires, _stop: stop })
+        Ok(Self { replicas, wires, runtime: handle, _stop: stop })
+    }
+
+    /// Puts `link` between all clients and a replica that is known to them as `front`, and listens on `back`.
+    ///
+    /// # Errors
+    /// If the address is in use.
+    #[doc(hidden)]
+    pub fn relay_clients(
+        &self,
+        replica: usize,
+        (front, back): (SocketAddr, SocketAddr),
+        link: Link,
+    ) -> Result<(), Failure> {
+        let _entered = self.runtime.enter();
+        let ways = [(CLIENTS, replica), (replica, CLIENTS)].map(|(from, to)| {
+            self.set(from, to, link);
+            Direction::new(&self.wires, from, to)
+        });
+        tokio::spawn(carry_clients(bind(front).map_err(failed)?, back, ways));
+        Ok(())
+    }
+
+    /// Limits all that a replica sends through the proxies, and likewise all that it receives.
+    #[doc(hidden)]
+    pub fn limit_bandwidth(&self, replica: usize, bytes_per_second: u32) {
+        let limit = |end| (end, Bottleneck { bytes_per_second, busy_until: Instant::now() });
+        let ends = [End::Sender(replica), End::Receiver(replica)];
+        self.wires.bottlenecks.lock().extend(ends.map(limit));
     }
 
     /// The number of replicas.
@@ -249,6 +293,16 @@ pub(in crate::cli) fn set_address(
         .map_err(|error| Failure::file("change", &path, &error))
 }
 
+fn bind(address: SocketAddr) -> std::io::Result<Arc<UdpSocket>> {
+    let socket = std::net::UdpSocket::bind(address)?;
+    socket.set_nonblocking(true)?;
+    Ok(Arc::new(UdpSocket::from_std(socket)?))
+}
+
+fn failed(error: std::io::Error) -> Failure {
+    Failure::new(ExitCode::Io, format!("cannot place a proxy: {error}"))
+}
+
 /// All ordered pairs of different replicas.
 fn pairs(replicas: usize) -> impl Iterator<Item = (usize, usize)> {
     (0..replicas)
@@ -263,6 +317,23 @@ impl SharedLinks {
 
     fn link(&self, from: usize, to: usize) -> Link {
         self.links().get(&(from, to)).copied().unwrap_or(Link::GOOD)
+    }
+
+    /// Queues a packet at the bottlenecks of its link. Returns when it has passed them, or `None` if a queue is full.
+    fn queue(&self, from: usize, to: usize, bytes: usize) -> Option<Instant> {
+        let mut bottlenecks = self.bottlenecks.lock();
+        let mut time = Instant::now();
+        for end in [End::Sender(from), End::Receiver(to)] {
+            let Some(bottleneck) = bottlenecks.get_mut(&end) else { continue };
+            if bottleneck.busy_until > time + QUEUE_TIME_MAX {
+                return None;
+            }
+            let takes =
+                Duration::from_secs(bytes as u64).checked_div(bottleneck.bytes_per_second)?;
+            time = time.max(bottleneck.busy_until) + takes;
+            bottleneck.busy_until = time;
+        }
+        Some(time)
     }
 }
 
@@ -315,8 +386,11 @@ impl Direction {
         if !link.up || random.random_bool(link.lost) {
             return count(&counters.lost);
         }
+        let Some(sent) = self.wires.queue(self.from, self.to, bytes.len()) else {
+            return count(&counters.refused);
+        };
         let jitter = link.jitter.mul_f64(random.random_range(0.0..=1.0));
-        let due = Instant::now() + link.delay + jitter;
+        let due = sent + link.delay + jitter;
         let packet = |due| Packet { due, bytes: bytes.to_vec(), out: Arc::clone(out), address };
         let (late, again) = (random.random_bool(link.reordered), random.random_bool(link.repeated));
         if late || again {
@@ -373,6 +447,35 @@ fn carry(
             }
         }));
     }
+}
+
+/// Passes on the packets between clients and one replica. Each client gets a socket of its own, as behind a NAT.
+async fn carry_clients(listener: Arc<UdpSocket>, back: SocketAddr, [up, down]: [Direction; 2]) {
+    let mut sockets = BTreeMap::<SocketAddr, Weak<UdpSocket>>::new();
+    receive(Arc::clone(&listener), |bytes, client| {
+        if let Some(socket) = sockets.get(&client).and_then(Weak::upgrade) {
+            return up.pass(bytes, &socket, back);
+        }
+        let Ok(socket) = bind((back.ip(), 0).into()) else {
+            return count(&up.wires.counters.lost);
+        };
+        sockets.retain(|_, socket| socket.strong_count() > 0);
+        sockets.insert(client, Arc::downgrade(&socket));
+        up.pass(bytes, &socket, back);
+        let (down, listener) = (down.clone(), Arc::clone(&listener));
+        tokio::spawn(async move {
+            let mut buffer = vec![0; PACKET_MAX];
+            // While packets of the client are in flight the socket stays in use, so it has to be read.
+            loop {
+                match timeout(CLIENT_IDLE, socket.recv(&mut buffer)).await {
+                    Ok(Ok(length)) => down.pass(&buffer[..length], &listener, client),
+                    Err(_) if Arc::strong_count(&socket) == 1 => return,
+                    _ => {}
+                }
+            }
+        });
+    })
+    .await;
 }
 
 async fn receive(socket: Arc<UdpSocket>, mut take: impl FnMut(&[u8], SocketAddr)) {
