@@ -258,3 +258,17 @@ fn a_revoked_client_is_disconnected_and_refused() {
     assert_ne!(cluster.conclave(1, &["put", "k", "v"]).code, 0);
     cluster.conclave(0, &["put", "k", "v"]).succeeds();
 }
+
+#[test]
+fn a_revoked_client_that_has_missed_rotations_is_told_that_it_was_revoked() {
+    let cluster = Cluster::start_with(&Setup::raft());
+    let key = SecretKey::read_pem(cluster.client_home(1).join("key")).expect("a key").public();
+    cluster.owner(1, &["clients", "remove", &key.to_string()]).succeeds();
+    for replica in [0, 2] {
+        cluster.rotate(replica, &["--force"]);
+        cluster.wait_rotated(replica);
+    }
+    for command in [&["put", "k", "v"][..], &["block", "1"]] {
+        cluster.conclave(1, command).exits(4).says(&["revoked"]);
+    }
+}

@@ -198,17 +198,18 @@ impl Browser {
 
     /// The error after no replica replied at all.
     pub(super) fn unreachable(&self) -> BrowseError {
-        let mut failures = self.failures.values();
+        let failures = self.failures.values();
         if failures.clone().any(|why| matches!(why, NoReply::OlderRelease)) {
             return BrowseError::OlderRelease;
         }
-        let rejection = failures.find_map(|why| {
+        let rejections = failures.filter_map(|why| {
             let NoReply::Down(Down::Rejected { reason, cause }) = why else { return None };
-            Some(
-                ClientError::Rejected { reason: reason.clone(), foreign: cause.is_foreign() }
-                    .into(),
-            )
+            Some((reason.clone(), cause.is_foreign()))
         });
+        // A known replica's refusal says more than an unknown key, which may only have been rotated.
+        let rejection = rejections
+            .min_by_key(|(_, foreign)| *foreign)
+            .map(|(reason, foreign)| ClientError::Rejected { reason, foreign }.into());
         let none = if self.client.observes() {
             "cannot reach the observer"
         } else {

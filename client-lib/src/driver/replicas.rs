@@ -182,7 +182,8 @@ impl Driver {
             Some(Down::Rejected { reason, cause }) => Some((reason, cause.is_foreign())),
             Some(Down::Lost(_) | Down::Full(_)) | None => None,
         });
-        let (reason, foreign) = rejections.clone().next_back()?;
+        // A revoked client cannot learn of rotated keys, so a known replica's refusal says more than an unknown key.
+        let (reason, foreign) = rejections.clone().max_by_key(|(_, foreign)| !foreign)?;
         let (all, sizes) = (rejections.clone().count(), self.core.members().sizes());
         // A quorum that rejects the key speaks for the cluster, so replicas that are down are not waited for.
         let refusing = rejections.filter(|(_, foreign)| !foreign).count();
