@@ -390,10 +390,7 @@ impl Drop for Cluster {
             return;
         }
         for node in &self.nodes {
-            let log = node.log_text();
-            let lines: Vec<_> = log.lines().collect();
-            let tail = &lines[lines.len().saturating_sub(LOG_TAIL_LINES)..];
-            eprintln!("==== end of {}\n{}", node.log.display(), tail.join("\n"));
+            node.print_log_tail(LOG_TAIL_LINES);
         }
         if std::env::var_os("CONCLAVE_TEST_KEEP").is_some() {
             self.nodes.clear();

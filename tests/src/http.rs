@@ -14,7 +14,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// # Errors
 /// If nothing answers there, or the answer is no HTTP.
 pub fn get(address: SocketAddr, path: &str) -> Result<(u16, String), String> {
-    request("GET", address, path, "", TIMEOUT)
+    request("GET", address, path, "", "", TIMEOUT)
 }
 
 /// Posts JSON, and returns the status code and body of the response. A post cannot be repeated, so it waits longer.
@@ -22,13 +22,27 @@ pub fn get(address: SocketAddr, path: &str) -> Result<(u16, String), String> {
 /// # Errors
 /// As [`get`].
 pub fn post(address: SocketAddr, path: &str, json: &str) -> Result<(u16, String), String> {
-    request("POST", address, path, json, wait::DEADLINE)
+    request("POST", address, path, "", json, wait::DEADLINE)
+}
+
+/// As [`post`], with an idempotency key.
+///
+/// # Errors
+/// As [`get`].
+pub fn post_once(
+    address: SocketAddr,
+    path: &str,
+    key: &str,
+    json: &str,
+) -> Result<(u16, String), String> {
+    request("POST", address, path, &format!("Idempotency-Key: {key}\r\n"), json, wait::DEADLINE)
 }
 
 fn request(
     method: &str,
     address: SocketAddr,
     path: &str,
+    headers: &str,
     json: &str,
     timeout: Duration,
 ) -> Result<(u16, String), String> {
@@ -37,7 +51,7 @@ fn request(
     stream.set_read_timeout(Some(timeout)).map_err(failed)?;
     let request = format!(
         "{method} {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\nContent-Type: application/json\r\n\
-         Content-Length: {}\r\n\r\n{json}",
+         {headers}Content-Length: {}\r\n\r\n{json}",
         json.len()
     );
     stream.write_all(request.as_bytes()).map_err(failed)?;

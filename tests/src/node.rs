@@ -268,6 +268,14 @@ impl Node {
         fs::read_to_string(&self.log).unwrap_or_default()
     }
 
+    /// Prints the last lines of its log on standard error.
+    pub fn print_log_tail(&self, count: usize) {
+        let log = self.log_text();
+        let lines: Vec<_> = log.lines().collect();
+        let tail = &lines[lines.len().saturating_sub(count)..];
+        eprintln!("==== end of {}\n{}", self.log.display(), tail.join("\n"));
+    }
+
     /// Removes everything on its disk but the key and the configuration.
     ///
     /// # Panics

@@ -30,7 +30,7 @@ struct Arguments {
 
 #[derive(clap::Args)]
 struct Setting {
-    /// pbft or tendermint with four replicas, or raft with three; raft only for kill, blackouts, pause, network and members
+    /// pbft or tendermint with four replicas, or raft with three; raft only for kill, blackouts, pause, network, members and consortium
     #[arg(long, value_name = "NAME", default_value_t, global = true)]
     protocol: Algorithm,
     /// How long to attack
@@ -106,6 +106,14 @@ enum Command {
         #[arg(long)]
         backup: bool,
     },
+    /// Four distant organizations use all features at once, while their operators follow the manual
+    ///
+    /// It has loads and checks of its own. Of the general options it takes --protocol, --for and --seed.
+    Consortium {
+        /// The longest wait that no step has to explain; raise it on a busy machine
+        #[arg(long, value_name = "TIME", default_value = "5s", value_parser = parse_duration)]
+        slack: Duration,
+    },
     /// Check a history file, of this command or of `conclave bench --history`
     Check {
         /// The history file
@@ -140,10 +148,20 @@ fn main() -> ExitCode {
         progress: true,
     };
     // A check that fails panics, and its message is printed by then.
-    let Ok(ended) = catch_unwind(AssertUnwindSafe(|| run(&command, &order))) else {
+    let ended = catch_unwind(AssertUnwindSafe(|| {
+        if let Command::Consortium { slack } = command {
+            print_line!("{}", siege::consortium(&order, slack));
+            return ExitCode::SUCCESS;
+        }
+        conclude(run(&command, &order), setting.at_least)
+    }));
+    ended.unwrap_or_else(|_| {
         print_line!("FAILED");
-        return ExitCode::FAILURE;
-    };
+        ExitCode::FAILURE
+    })
+}
+
+fn conclude(ended: Result<Report, String>, at_least: Option<f64>) -> ExitCode {
     match ended {
         Err(reason) => {
             eprintln!("conclave-siege: nothing was tested: {reason}");
@@ -151,7 +169,7 @@ fn main() -> ExitCode {
         }
         Ok(report) => {
             print_line!("{report}");
-            match setting.at_least {
+            match at_least {
                 Some(least) if report.percent() < least => {
                     print_line!("FAILED: below {least} % of the undisturbed throughput");
                     ExitCode::FAILURE
@@ -187,7 +205,9 @@ fn run(command: &Command, order: &Order) -> Result<Report, String> {
             let station = if *backup { Station::Backup } else { Station::Primary };
             siege::liar(order, *attack, station)
         }
-        Command::Check { .. } => return Err("a check attacks nobody".to_owned()),
+        Command::Check { .. } | Command::Consortium { .. } => {
+            return Err("this is not an attack".to_owned());
+        }
     })
 }
 

@@ -15,7 +15,11 @@
 //! | `slowloris` | connections that take a place and do nothing with it                         |
 //! | `members`   | replicas that join, rotate their keys and leave, with SIGKILL in between      |
 //! | `liar`      | one replica that attacks the others                                          |
+//!
+//! [`consortium()`] is a siege of another kind, with loads and checks of its own: nobody attacks, but all features are
+//! used at once while operators follow the manual.
 
+mod consortium;
 mod disk;
 mod flood;
 mod liar;
@@ -24,6 +28,7 @@ mod network;
 mod processes;
 mod slowloris;
 
+pub use consortium::consortium;
 pub use disk::disk_full;
 pub use flood::{Flood, flood};
 pub use liar::{Station, liar};

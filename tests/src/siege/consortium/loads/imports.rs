@@ -1,0 +1,68 @@
+//! Carrier imports manifests under a prefix that is sealed for Customs. Each file grows a few times, and is resumed.
+
+use super::{Load, Workers};
+use crate::siege::consortium::checks::{Verdict, require};
+use crate::siege::consortium::world::{CARRIER, CUSTOMS, SEALED_MARKER, Seal, World};
+use parking_lot::Mutex;
+use serde_json::json;
+use std::sync::Arc;
+
+const PREFIX: &str = "Carrier/Customs/manifests/";
+const RECORDS_PER_ROUND: u64 = 40;
+const ROUNDS_PER_FILE: u64 = 3;
+
+#[derive(Default)]
+pub(crate) struct Imports {
+    /// The number of acknowledged records.
+    imported: Mutex<u64>,
+}
+
+impl Load for Imports {
+    fn prepare(&self, world: &mut World) {
+        world.seal(Seal { prefix: "Carrier/Customs/", owner: CARRIER, partner: CUSTOMS });
+    }
+
+    fn start(self: Arc<Self>, world: &World, workers: &mut Workers) {
+        let carrier = world.organization(CARRIER);
+        workers.repeat(4_000, move |round| {
+            let first = (round - round % ROUNDS_PER_FILE) * RECORDS_PER_ROUND;
+            let (file, end) =
+                (format!("../private/{first}.jsonl"), (round + 1) * RECORDS_PER_ROUND);
+            let lines = (first..end)
+                .map(record)
+                .map(|(key, value)| format!("{}\n", json!({"key": key, "value": value})));
+            std::fs::write(carrier.workstation.path(&file), String::from_iter(lines))
+                .expect("our own directory");
+            let report = carrier
+                .command(&format!("import {file} --prefix {PREFIX} --batch 15 --resume -w json"));
+            assert_eq!(report.succeeds().json()["imported"], RECORDS_PER_ROUND);
+            *self.imported.lock() = end;
+        });
+    }
+
+    fn check(&self, world: &World) -> Vec<(&'static str, Verdict)> {
+        vec![("imports", self.are_readable(world))]
+    }
+}
+
+impl Imports {
+    /// The recipient reads the records of all generations of the seal, and none was written twice.
+    fn are_readable(&self, world: &World) -> Verdict {
+        let (entries, imported) =
+            (world.organization(CUSTOMS).entries(PREFIX), *self.imported.lock());
+        require(entries.len() as u64 == imported, || {
+            format!("{} records instead of {imported}", entries.len())
+        })?;
+        for (entry, (key, value)) in entries.iter().zip((0..).map(record)) {
+            let found = json!(["key", "value", "version", "sealed"].map(|field| &entry[field]));
+            require(found == json!([format!("{PREFIX}{key}"), value, 1, true]), || {
+                format!("record {key} is {entry}")
+            })?;
+        }
+        Ok(format!("{imported} sealed records, each written once and readable"))
+    }
+}
+
+fn record(number: u64) -> (String, String) {
+    (format!("{number:08}"), format!("container {number} is worth {SEALED_MARKER}"))
+}

@@ -1,0 +1,78 @@
+//! Steps that take one replica down, from `docs/operate/routine.md` and `docs/operate/incidents.md`.
+
+use super::members;
+use crate::siege::consortium::member::Role;
+use crate::siege::consortium::organization::DEADLINE;
+use crate::siege::consortium::world::{NEWCOMER, World};
+use crate::wait;
+use rand::RngExt as _;
+use std::time::Duration;
+
+/// The longest time for which a killed replica stays down. The others replace a leader in less.
+const DOWN_MS_MAX: u64 = 3_000;
+
+pub(super) fn restart(world: &mut World, index: usize) {
+    world.members[index].restart_after(|member| member.node.stop());
+}
+
+pub(super) fn kill(world: &mut World, index: usize) {
+    let down = Duration::from_millis(world.random.random_range(0..DOWN_MS_MAX));
+    world.members[index].restart_after(|member| {
+        member.node.kill();
+        std::thread::sleep(down);
+    });
+}
+
+/// Loses the whole home, and makes it again from the backup of its key. A Raft replica has to be replaced instead.
+pub(super) fn lose_disk(world: &mut World, index: usize) {
+    // The old files are kept for the search for sealed values.
+    const LOSE: &str = "cp -p replica/key backup.key; mv replica $(mktemp -dp . --suffix=.lost)";
+    wait_for_another_archive(world, index);
+    members::publish(world, index);
+    if !world.faults.replicas_may_lie() {
+        world.members[index].node.kill();
+        world.members[index].server.run(LOSE);
+        return members::replace(world, index);
+    }
+    world.members[index].restart_after(|member| {
+        member.node.kill();
+        member.server.run(&format!(
+            "{LOSE}; mkdir replica; cp -p backup.key replica/key; cp exchange/genesis.toml replica
+            conclave-node init --restore --cluster-version {} --key replica/key --genesis replica/genesis.toml \
+             --members exchange/members.json --home replica",
+            members::VERSION
+        ));
+        member.configure();
+    });
+}
+
+/// Replaces the ledger by a snapshot of any replica. An independent replica trusts only its own.
+pub(super) fn restore_snapshot(world: &mut World, index: usize) {
+    wait_for_another_archive(world, index);
+    let any = world.random.random_range(0..world.members.len());
+    let source = if world.members[index].role == Role::Independent { index } else { any };
+    world.members[source].server.run(
+        "conclave-node snapshot save exchange/snapshot --home replica --wait 60
+        conclave-node snapshot verify exchange/snapshot --genesis exchange/genesis.toml",
+    );
+    world.members[index].restart_after(|member| {
+        member.node.stop();
+        member.server.run(
+            "old=$(mktemp -dp . --suffix=.old); mv replica/data/ledger exchange/snapshot $old
+            conclave-node snapshot restore $old/snapshot --home replica",
+        );
+    });
+}
+
+/// Ledgers are lost far more often here than in life, and the last copy of the old blocks must not be among them.
+fn wait_for_another_archive(world: &World, index: usize) {
+    let founders = world.members[..NEWCOMER].iter().enumerate();
+    let others = founders.filter(|(other, member)| *other != index && member.role != Role::Pruning);
+    wait::until_within(DEADLINE, "another founder to have all old blocks", || {
+        others
+            .clone()
+            .map(|(_, member)| member.has_blocks_up_to(1))
+            .reduce(Result::or)
+            .expect("two or three")
+    });
+}
