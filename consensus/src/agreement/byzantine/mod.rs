@@ -103,6 +103,9 @@ pub(crate) const DUE_ROUNDS_MAX: usize = 16;
 
 /// The part that an engine has in the work of its [`Core`]: first the core's questions, then its events.
 pub(crate) trait Hooks: Engine<Message: From<Shared>> + Sized {
+    /// The batches for which a request waits: its own, and the one before if only one can be in flight.
+    const BATCHES_AWAITED: u64;
+
     fn core(&self) -> &Core<Self>;
 
     fn core_mut(&mut self) -> &mut Core<Self>;
@@ -294,7 +297,7 @@ impl<E: Hooks> Core<E> {
         core.wall = wall;
         core.timeout.tick(core.base_timeout_ms(), core.now_ms);
         core.downlink.tick(step);
-        core.queue.on_tick(core.now_ms);
+        core.queue.on_tick(E::BATCHES_AWAITED, core.now_ms);
         core.tick_probe();
         Self::finish_epoch(engine);
         let core = engine.core_mut();

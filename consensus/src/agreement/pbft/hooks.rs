@@ -19,6 +19,8 @@ use conclave_crypto::reached;
 use std::sync::Arc;
 
 impl Hooks for Pbft {
+    const BATCHES_AWAITED: u64 = 1;
+
     fn core(&self) -> &Core<Self> {
         &self.core
     }

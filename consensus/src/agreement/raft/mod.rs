@@ -342,7 +342,7 @@ impl Raft {
         self.downlink.tick(step);
         self.excuse_fetching(step);
         self.tick_backoff();
-        self.queue.on_tick(self.now_ms);
+        self.queue.on_tick(1, self.now_ms);
         if self.is_leader() {
             self.tick_leader();
         } else {

@@ -110,9 +110,11 @@ impl RequestQueue {
     }
 
     /// Finds the batches that have become late. One that is stuck must count before it ends.
-    pub(crate) fn on_tick(&mut self, now_ms: u64) {
+    ///
+    /// A request may queue for half the time of a decision, which the `batches_awaited` by it have to share.
+    pub(crate) fn on_tick(&mut self, batches_awaited: u64, now_ms: u64) {
         let Some(quickest_ms) = self.flights.quickest_ms else { return };
-        let late_ms = quickest_ms * 3 / 2 + MEASURABLE_MS;
+        let late_ms = quickest_ms + quickest_ms / 2 / batches_awaited + MEASURABLE_MS;
         while let Some(flight) = self.flights.batches.iter_mut().find(|it| !it.is_late)
             && now_ms >= flight.proposed_ms + late_ms
         {

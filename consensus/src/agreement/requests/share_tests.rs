@@ -37,7 +37,7 @@ impl Leader {
 
     fn wait(&mut self, time_ms: u64) {
         self.now_ms += time_ms;
-        self.queue.on_tick(self.now_ms);
+        self.queue.on_tick(1, self.now_ms);
     }
 
     /// Takes one batch through agreement and execution, and returns how many of its requests are those of client 9.

@@ -17,6 +17,8 @@ use conclave_crypto::{mistake, reached};
 use std::sync::Arc;
 
 impl Hooks for Tendermint {
+    const BATCHES_AWAITED: u64 = 2;
+
     fn core(&self) -> &Core<Self> {
         &self.core
     }
