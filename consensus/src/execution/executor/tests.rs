@@ -65,6 +65,9 @@ fn with_raft_an_answer_carries_no_signature_and_no_merkle_path() {
         assert_eq!(frame.attestation.as_bytes(), &[0; 64]);
         assert!(frame.results[0].path.siblings.is_empty());
     }
+    let looked_up = executor.reader().lookup(&open_session(READER, 0, None)).unwrap();
+    let frames = executor.replies(&executed, &[1]).into_iter().chain(looked_up);
+    assert_eq!(Vec::from_iter(frames.map(|it| it.results[0].path.index)), [1, 1]);
 }
 
 #[test]

@@ -178,7 +178,8 @@ pub(crate) fn replies(
         let path = if faults.replicas_may_lie() {
             tree.path(*position)
         } else {
-            MerklePath { index: 0, count: 0, siblings: Vec::new() }
+            // The client checks no proof, but reports the position.
+            MerklePath { index: *position as u32, count: 0, siblings: Vec::new() }
         };
         let entry_bytes = 64 + outcome.len() + 32 * path.siblings.len();
         if bytes.saturating_add(entry_bytes) > REPLY_BYTES_MAX {
