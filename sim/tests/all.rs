@@ -5,6 +5,7 @@ mod collusion;
 mod crash_points;
 mod mutants;
 mod outages;
+mod pairs;
 mod regressions;
 mod scenarios;
 mod simulation;

@@ -3,10 +3,7 @@
 use conclave_config::Protocol;
 use conclave_consensus::common::membership::Limits;
 use conclave_sim::client::{Habit, Load};
-use conclave_sim::plan::coordination::Coordination;
-use conclave_sim::plan::members::Changes;
-use conclave_sim::plan::pruning::Pruning;
-use conclave_sim::plan::{Attackers, Options, Plan, slow_links};
+use conclave_sim::plan::{Attackers, Options, Plan, Switch, slow_links};
 use conclave_sim::run;
 
 const SECOND: u64 = 1_000_000;
@@ -22,10 +19,9 @@ fn plan(protocol: Protocol, reconnects: bool) -> Plan {
         replicas: Some(4),
         attackers: Attackers::None,
         calm: true,
-        changes: Changes::Never,
-        pruning: Pruning::Never,
+        plain: true,
         // This switches the cluster to a version with so many sessions.
-        coordination: Coordination::Always,
+        coordination: Switch::Always,
         ..Options::default()
     };
     let mut plan = Plan::new(1, &options);

@@ -3,7 +3,6 @@
 //! `CONCLAVE_REWRITE=1` writes the transcripts again. Read the changes before you commit them.
 #![allow(clippy::unwrap_used, reason = "a test stops at surprises")]
 
-use conclave_sim::plan::members::Changes;
 use conclave_sim::plan::{Attackers, Options};
 use conclave_sim::run;
 use conclave_sim::scenario::{self, Played};
@@ -267,8 +266,7 @@ fn two_liars_of_four_fork_and_the_evidence_names_both() {
 #[test]
 fn a_batch_that_was_decided_above_the_end_of_its_epoch_is_not_executed() {
     let attackers = Attackers::Named("serial-rejoiner".to_owned());
-    let outcome =
-        run::seed(199, &Options { attackers, changes: Changes::Never, ..Options::default() });
+    let outcome = run::seed(199, &Options { attackers, plain: true, ..Options::default() });
     assert_eq!(outcome.violation, None);
 }
 

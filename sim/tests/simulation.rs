@@ -7,17 +7,15 @@ use conclave_sim::client::Habit;
 use conclave_sim::coverage::{Coverage, kinds};
 use conclave_sim::hunt::{Hunt, Until, hunt};
 use conclave_sim::operators::Wish;
-use conclave_sim::plan::coordination::Coordination;
-use conclave_sim::plan::members::Changes;
 use conclave_sim::plan::short::Length;
-use conclave_sim::plan::{Attackers, Fault, Options, Plan, StoryChoice, long};
+use conclave_sim::plan::{Attackers, Fault, Options, Plan, StoryChoice, Switch, long};
 use conclave_sim::{run, story};
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
-/// The options of runs whose members do not change.
-fn fixed_members() -> Options {
-    Options { changes: Changes::Never, ..Options::default() }
+/// The options of runs to which the seed adds no features.
+fn plain() -> Options {
+    Options { plain: true, ..Options::default() }
 }
 
 /// Seeds of the suite.
@@ -92,8 +90,7 @@ fn tendermint_keeps_every_property_in_every_seed_of_its_suite_and_in_its_stories
     let suite = Options { protocol: Protocol::Tendermint, ..Options::default() };
     let told = story::all().filter(|tale| tale.tell.is_of_tendermint()).map(|tale| {
         let (story, attackers) = (StoryChoice::Story(tale.name), Attackers::None);
-        let options =
-            Options { story, attackers, calm: true, replicas: Some(4), ..fixed_members() };
+        let options = Options { story, attackers, calm: true, replicas: Some(4), ..plain() };
         (Options { protocol: suite.protocol, ..options }, STORY_SEEDS)
     });
     let mut coverage = Coverage::default();
@@ -121,8 +118,7 @@ fn pages_watches_and_leases_keep_their_properties_with_both_protocols() {
         ),
         (Protocol::Raft, &["a watcher gets events", "a watch is compacted"]),
     ] {
-        let options =
-            Options { protocol, coordination: Coordination::Always, ..Options::default() };
+        let options = Options { protocol, coordination: Switch::Always, ..Options::default() };
         let until = Until::Seeds(COORDINATING);
         let found = hunt(&Hunt { from: 0, until, jobs, options, stop_at_first: false }, &|_| ());
         assert!(found.findings.is_empty(), "{protocol}: {:?}", found.findings);
@@ -139,7 +135,7 @@ fn pages_watches_and_leases_keep_their_properties_with_both_protocols() {
 fn recovers_from_long_plans(protocol: Protocol, sizes: RangeInclusive<u16>, seeds: u64) {
     for (seed, n) in (0..seeds).zip(sizes.cycle()) {
         let (replicas, attackers) = (Some(n), Attackers::None);
-        let options = Options { protocol, replicas, attackers, ..fixed_members() };
+        let options = Options { protocol, replicas, attackers, ..plain() };
         let outcome = run::planned(long::plan(seed, &options), None, None);
         assert_eq!(outcome.violation, None, "seed {seed}, {n} replicas\n{}", outcome.state);
     }
@@ -166,8 +162,7 @@ const AIMED: u64 = 200;
 #[test]
 fn a_run_does_not_depend_on_the_runs_that_its_thread_made_before() {
     let story = StoryChoice::Story("forgets-twice");
-    let options =
-        Options { replicas: Some(4), attackers: Attackers::None, story, ..fixed_members() };
+    let options = Options { replicas: Some(4), attackers: Attackers::None, story, ..plain() };
     let find = |keyed| (0..).find(|seed| Plan::new(*seed, &options).keyed == keyed).unwrap();
     let (real, simulated) = (find(false), find(true));
     let after = |earlier: u64| {
@@ -212,7 +207,7 @@ fn aimed_hunts_reach_the_marks_that_few_seeds_reach() {
     ];
     for (attackers, replicas, story, marks) in aims {
         let aim = format!("{attackers:?} with {story:?}");
-        let options = Options { replicas, attackers, story, ..fixed_members() };
+        let options = Options { replicas, attackers, story, ..plain() };
         let until = Until::Seeds(AIMED);
         let found = hunt(&Hunt { from: 0, until, jobs, options, stop_at_first: false }, &|_| ());
         assert!(found.findings.is_empty(), "{aim}: {:?}", found.findings);
@@ -226,7 +221,7 @@ fn aimed_hunts_reach_the_marks_that_few_seeds_reach() {
 fn halves_whose_ledgers_differ_serve_nobody_until_two_are_rebuilt() {
     let jobs = std::thread::available_parallelism().map_or(1, usize::from);
     let (story, attackers) = (StoryChoice::Story("split-ledgers"), Attackers::None);
-    let calm = Options { story, attackers, calm: true, replicas: Some(4), ..fixed_members() };
+    let calm = Options { story, attackers, calm: true, replicas: Some(4), ..plain() };
     for protocol in [Protocol::Pbft, Protocol::Tendermint] {
         let (options, until) = (Options { protocol, ..calm.clone() }, Until::Seeds(12));
         let found = hunt(&Hunt { from: 0, until, jobs, options, stop_at_first: false }, &|_| ());
@@ -243,7 +238,7 @@ fn liars_that_rejoin_in_each_turn_are_removed() {
         calm: true,
         wish: Wish::named("remove-liar").ok(),
         length: Length::Short,
-        ..Options::default()
+        ..plain()
     };
     for (n, liars) in [(7, &[0, 1][..]), (7, &[0, 2]), (13, &[0, 1, 3, 9])] {
         for protocol in [Protocol::Pbft, Protocol::Tendermint] {
@@ -262,7 +257,7 @@ fn liars_that_rejoin_in_each_turn_are_removed() {
 #[test]
 fn a_hundred_replicas_decide_and_replace_their_primary() {
     let (replicas, attackers) = (Some(100), Attackers::None);
-    let mut plan = Plan::new(1, &Options { replicas, attackers, calm: true, ..fixed_members() });
+    let mut plan = Plan::new(1, &Options { replicas, attackers, calm: true, ..plain() });
     let habit = Habit { requests: 4, outstanding: 1, pause: (50_000, 50_000), ..plan.clients[0] };
     (plan.clients, plan.far) = (vec![habit], Vec::new());
     plan.limits = Limits { view_change_timeout_ms: 200, ..Limits::for_replicas(100) };

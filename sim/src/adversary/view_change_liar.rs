@@ -23,6 +23,7 @@ enum Lie {
     Forgets,
     ForgesPrepared,
     ForgesStable,
+    ClaimsStable,
     SpoilsVotes,
     FromTheFuture,
     TwoForOneView,
@@ -38,6 +39,7 @@ pub(super) fn attack() -> Attack {
                 Lie::Forgets,
                 Lie::ForgesPrepared,
                 Lie::ForgesStable,
+                Lie::ClaimsStable,
                 Lie::FromTheFuture,
                 Lie::TwoForOneView,
                 Lie::SpoilsVotes,
@@ -102,6 +104,10 @@ impl ViewChangeLiar {
                 lie.prepared.clear();
                 lie.certificate = Some(forged_stable(context, height));
                 lie.stable = height;
+            }
+            Lie::ClaimsStable => {
+                lie.prepared.clear();
+                (lie.certificate, lie.stable) = (None, next);
             }
             Lie::SpoilsVotes => {
                 for certificate in &mut lie.prepared {

@@ -1,4 +1,5 @@
-//! The proposals of a run with an application. The operators make them one after the other, and accept any denial.
+//! The proposals of a run with an application. After the deployment they come in any order, and some are open at the same time.
+//! The operators accept any denial.
 
 use super::module::Modules;
 use super::{PREFIX, Workload};
@@ -14,82 +15,129 @@ pub struct Agenda(pub(crate) VecDeque<(u64, Item)>);
 
 #[derive(Clone, Debug)]
 pub(crate) enum Item {
-    Decide(Box<Motion>),
-    /// The owners vote on a module, with the digest of the second one.
-    Module(Deploy, Vec<u8>, Vec<u8>),
-    /// An owner proposes the first of these configurations. All vote for the second, and then for the first.
-    Configure([extended::Motion; 2]),
+    /// The owners vote on a proposal.
+    Vote(Proposal),
+    /// Both are proposed, and then the votes on them come in any order.
+    Race([Proposal; 2]),
     /// An owner adds a reader, which sends these operations.
     Reader(Vec<u8>),
 }
 
+#[derive(Clone, Debug)]
+pub(crate) enum Proposal {
+    Motion(Box<Motion>),
+    /// A module, under the digest of the second one.
+    Module(Deploy, Vec<u8>, Vec<u8>),
+    Extended(extended::Motion),
+}
+
+/// How the owners propose a later version.
+#[derive(Clone, Copy)]
+pub(super) enum Upgrade {
+    Plain,
+    /// The proposal names the digest of the source.
+    WithDigest,
+    /// The same, after one that has failed by a malformed setup, and one without the digest.
+    AfterFailure,
+}
+
+impl From<Motion> for Proposal {
+    fn from(motion: Motion) -> Self {
+        Self::Motion(Box::new(motion))
+    }
+}
+
 impl Agenda {
-    pub(super) fn of(workload: &Workload, organizations: &[String], random: &mut Random) -> Self {
+    pub(super) fn of(
+        workload: &Workload,
+        organizations: &[String],
+        upgrade: Upgrade,
+        random: &mut Random,
+    ) -> Self {
         let name = workload.name();
-        let deploy = |version| {
-            let (application, prefix) = (name.to_owned(), PREFIX.to_owned());
-            let setup = (workload.setup)(organizations);
-            Motion::Deploy(Deploy { application, version, prefix, setup, without: Vec::new() })
-        };
-        let reserve =
-            |name: &str, prefix| Motion::ReservePrefix { application: name.to_owned(), prefix };
-        let suspend = |suspended| Motion::Suspend { application: name.to_owned(), suspended };
-        let decide = |pause, motion| (pause, Item::Decide(Box::new(motion)));
-        let first = deploy(workload.codes()[0].version);
-        let mut items = VecDeque::new();
-        if workload.takes_any_rows {
-            items.push_back(decide(random.below(300_000), first.clone()));
-            items.push_back(decide(0, reserve(name, PREFIX.to_owned())));
-            items.push_back(decide(0, reserve("inner", format!("{PREFIX}inner/"))));
-        }
-        // A change of the voters may have ended the first attempt.
-        if let (
-            Some(Modules { emitting: good, plain: (plain, _), bad, .. }),
-            Motion::Deploy(first),
-        ) = (&workload.modules, &first)
-        {
-            let attempts = [(bad, good), (bad, bad), (good, good), (good, good), (plain, plain)];
-            items.extend(attempts.map(|(sent, named)| {
-                (0, Item::Module(first.clone(), sent.clone(), named.clone()))
-            }));
-            let configure = |digit: u64| extended::Motion::Configure {
-                application: name.to_owned(),
-                setup: digit.to_string(),
-            };
-            for _ in 0..2 {
-                let setups = [2, random.below(2)].map(configure);
-                items.push_back((random.below(200_000), Item::Configure(setups)));
-            }
-        } else {
-            items.extend([decide(0, first.clone()), decide(0, first)]);
-        }
+        let mut versions = workload.codes().iter().map(|code| Deploy {
+            application: name.to_owned(),
+            version: code.version,
+            prefix: PREFIX.to_owned(),
+            setup: (workload.setup)(organizations),
+            without: Vec::new(),
+        });
+        let first = deployment(workload, versions.next().expect("it has a version"), random);
+        let mut items = VecDeque::from_iter(first.into_iter().map(|it| (0, Item::Vote(it))));
+        // Meanwhile clients may write under the prefixes that are about to be closed.
+        items[0].0 = random.below(300_000);
         if random.chance(300) {
             let json = (workload.call)(random, &organizations[0], organizations);
             let call = Request { kind: Kind::Call, application: name, json: &json };
             items.push_back((0, Item::Reader(call.encode())));
         }
-        if random.chance(300) {
-            items.extend([true, false].map(|it| decide(random.below(200_000), suspend(it))));
+        let mut topics = Vec::from_iter(versions.map(|it| upgrade.proposals(it)));
+        if random.chance(400) {
+            let suspend =
+                |suspended| Motion::Suspend { application: name.to_owned(), suspended }.into();
+            topics.push([true, false].map(suspend).into());
         }
-        let upgrades = workload.codes()[1..].iter().map(|code| deploy(code.version));
-        items.extend(upgrades.map(|upgrade| decide(random.below(200_000), upgrade)));
+        for _ in 0..random.below(if workload.is_module() { 5 } else { 2 }) {
+            let (application, setup) = (name.to_owned(), random.below(3).to_string());
+            topics.push(
+                [Proposal::Extended(extended::Motion::Configure { application, setup })].into(),
+            );
+        }
+        items.extend(interleave(topics, random));
         Self(items)
     }
+}
 
-    /// Lets the last upgrade name the digest of its source. If it `fails_first`, by a malformed setup, the owners also try
-    /// it without the digest.
-    pub(super) fn name_source_of_upgrade(&mut self, fails_first: bool) {
-        let Some((pause, Item::Decide(plain))) = self.0.pop_back() else {
-            panic!("the agenda ends with a motion")
-        };
-        let deploy = plain.deployment().expect("the last motion is an upgrade").0.clone();
+impl Upgrade {
+    fn proposals(self, deploy: Deploy) -> VecDeque<Proposal> {
         // The operators fill in the digest, because a run has another hash function than its planning.
-        let digest = Digest::ZERO;
-        let build = |deploy| Item::Decide(Box::new(Motion::DeployBuild { deploy, digest }));
-        if fails_first {
-            let failing = build(Deploy { setup: "[".to_owned(), ..deploy.clone() });
-            self.0.extend([(0, failing), (0, Item::Decide(plain))]);
+        let build = |deploy| Motion::DeployBuild { deploy, digest: Digest::ZERO }.into();
+        match self {
+            Self::Plain => [Motion::Deploy(deploy).into()].into(),
+            Self::WithDigest => [build(deploy)].into(),
+            Self::AfterFailure => {
+                let failing = build(Deploy { setup: "[".to_owned(), ..deploy.clone() });
+                [failing, Motion::Deploy(deploy.clone()).into(), build(deploy)].into()
+            }
         }
-        self.0.push_back((pause, build(deploy)));
     }
+}
+
+/// The proposals that lead to the first version, with some that have to fail. A change of the voters may end one attempt, so there are two.
+fn deployment(workload: &Workload, first: Deploy, random: &mut Random) -> Vec<Proposal> {
+    if let Some(Modules { emitting: good, plain: (plain, _), bad, .. }) = &workload.modules {
+        let failing = [(bad, good), (bad, bad)].into_iter().filter(|_| random.chance(400));
+        let attempts = failing.chain([(good, good), (good, good), (plain, plain)]);
+        return attempts
+            .map(|(sent, named)| Proposal::Module(first.clone(), sent.clone(), named.clone()))
+            .collect();
+    }
+    let reserve =
+        |name: &str, prefix| Motion::ReservePrefix { application: name.to_owned(), prefix };
+    let mut motions = vec![Motion::Deploy(first); 2];
+    if workload.takes_any_rows {
+        let reservations = [
+            reserve(workload.name(), PREFIX.to_owned()),
+            reserve("inner", format!("{PREFIX}inner/")),
+        ];
+        motions = [&motions[..1], &reservations, &motions].concat();
+    }
+    motions.into_iter().map(Proposal::from).collect()
+}
+
+/// Mixes the proposals of several topics, and keeps the order within each.
+fn interleave(mut topics: Vec<VecDeque<Proposal>>, random: &mut Random) -> Vec<(u64, Item)> {
+    let mut items = Vec::new();
+    while !topics.is_empty() {
+        random.shuffle(&mut topics);
+        let mut next = topics.iter_mut().filter_map(VecDeque::pop_front);
+        let first = next.next().expect("no topic is empty");
+        let item = match random.chance(500).then(|| next.next()).flatten() {
+            Some(second) => Item::Race([first, second]),
+            None => Item::Vote(first),
+        };
+        items.push((random.below(200_000), item));
+        topics.retain(|it| !it.is_empty());
+    }
+    items
 }

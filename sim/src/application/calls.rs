@@ -8,7 +8,7 @@ use conclave_consensus::execution::kv::call::{
 };
 
 /// The lease of the keys that clients write before the prefix is closed. It outlasts every run.
-const LEASE: LeaseId = LeaseId(1);
+const LEASE: LeaseId = LeaseId(100);
 const LEASE_TTL_S: u64 = 3_600;
 
 /// How many calls in a thousand have an idempotency key, and the number of these keys.

@@ -3,8 +3,6 @@
 //! A [`Workload`] is an application with a generator of calls. `calls` mixes those with requests that have to be refused,
 //! and `agenda` has the owners' proposals. The [`Model`] executes every block once more, compares the results, and checks
 //! the application's invariant after each change. `events` has the consumers of a module's events. `probe` is an application that tries every rule of execution.
-//!
-//! All of this draws from a generator of its own, and no seed has it unless the [`Options`] ask for it.
 
 mod agenda;
 mod bank;
@@ -16,13 +14,15 @@ mod probe;
 mod replicas;
 
 pub use agenda::Agenda;
-pub(crate) use agenda::Item;
+pub(crate) use agenda::{Item, Proposal};
 pub use events::STREAMS;
 pub use model::{INVARIANT, Model, RESULTS, ROWS};
 
+use self::agenda::Upgrade;
 use crate::check::Violation;
 use crate::hunt::{Finding, Hunt, Until, hunt};
 use crate::operators::Wish;
+use crate::plan::short::Length;
 use crate::plan::{Options, Plan};
 use crate::random::Random;
 use crate::run;
@@ -37,13 +37,10 @@ use std::ops::Range;
 use std::sync::Arc;
 
 /// The application's prefix. It sorts before the keys of the ordinary requests, which a range without an end would find.
-const PREFIX: &str = "app/";
+pub(crate) const PREFIX: &str = "app/";
 
 /// The prefix of its events.
-const EVENTS: &str = "app.events/";
-
-/// The further requests of each client, at the start and after each decision about the application.
-pub(crate) const REQUESTS: u64 = 10;
+pub(crate) const EVENTS: &str = "app.events/";
 
 /// Seeds of a thousand in which a client sends its calls all at once.
 const BURSTS_PERMILLE: u64 = 300;
@@ -81,7 +78,9 @@ pub struct Counterexample {
 pub struct ApplicationRun {
     /// The expected state.
     pub model: Model,
-    workload: Workload,
+    pub(crate) workload: Workload,
+    /// The further requests of each client, at the start and after each decision about the application.
+    pub(crate) requests: u64,
     organizations: Vec<String>,
     /// A replica whose operator installs the newest version only when the replica has stopped without it.
     outdated: Option<u16>,
@@ -166,6 +165,11 @@ impl Workload {
         Options { protocol, application: Some(self.clone()), ..Options::default() }
     }
 
+    /// Whether its first version is a module.
+    pub(crate) fn is_module(&self) -> bool {
+        self.modules.is_some()
+    }
+
     fn codes(&self) -> &[Code] {
         self.versions.codes()
     }
@@ -180,11 +184,11 @@ impl fmt::Debug for Workload {
 /// Gives a plan the application of the options, if they have one.
 pub(crate) fn add(plan: &mut Plan, options: &Options) {
     let (Some(workload), Some(members)) = (&options.application, &mut plan.members) else { return };
-    // The model of the store knows no applications, and no replica would accept a call above a lowered limit.
-    plan.coordination = None;
+    // No replica would accept a call above a lowered limit.
     members.wishes.retain(|(_, wish)| *wish != Wish::SmallRequests);
+    let requests = if options.length == Length::Short { 9 / plan.clients.len() as u64 } else { 10 };
     for habit in &mut plan.clients {
-        habit.requests += REQUESTS;
+        habit.requests += requests;
         habit.pause.1 = habit.pause.1.min(60_000);
     }
     let mut random = Random::new(plan.seed ^ u64::from_le_bytes(*b"applied."));
@@ -194,14 +198,16 @@ pub(crate) fn add(plan: &mut Plan, options: &Options) {
         (plan.clients[0].outstanding, plan.clients[0].pause) = (12, (100, 300));
     }
     let organizations: Vec<String> = (0..plan.n).map(crate::keys::organization).collect();
-    members.agenda = Agenda::of(workload, &organizations, &mut random);
     let has_faults = !plan.faults.is_empty();
     let is_late = has_faults && workload.codes().len() > 1 && random.chance(500);
     let other_build = workload.other_build.filter(|_| random.chance(500));
-    if other_build.is_some() {
-        members.agenda.name_source_of_upgrade(!is_late);
-    }
-    let has_modules = workload.modules.is_some();
+    let upgrade = match other_build {
+        None => Upgrade::Plain,
+        Some(_) if is_late => Upgrade::WithDigest,
+        Some(_) => Upgrade::AfterFailure,
+    };
+    members.agenda = Agenda::of(workload, &organizations, upgrade, &mut random);
+    let has_modules = workload.is_module();
     if has_modules && random.chance(700) {
         members.version_before_newest = ClusterVersion::THIRD;
     }
@@ -209,6 +215,7 @@ pub(crate) fn add(plan: &mut Plan, options: &Options) {
         model: Model::new(workload, &organizations, plan.seed),
         plants_events: has_modules && random.chance(200),
         workload: workload.clone(),
+        requests,
         organizations,
         outdated: is_late.then(|| random.below(plan.n.into()) as u16),
         other_build,

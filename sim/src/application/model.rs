@@ -112,11 +112,11 @@ impl Model {
         self.height
     }
 
-    pub(super) fn is_closed(&self) -> bool {
+    pub(crate) fn is_closed(&self) -> bool {
         self.is_closed
     }
 
-    pub(super) fn has_events(&self) -> bool {
+    pub(crate) fn has_events(&self) -> bool {
         self.has_events
     }
 
@@ -182,6 +182,7 @@ impl Model {
             return self.compare(&call, found, expected, usage);
         }
         if let Some((operation, reply)) = Operation::decode(operations).zip(Reply::decode(&result))
+            && !matches!(operation, Operation::Recover(_))
         {
             return self.govern(request.digest(), operation, reply, usage);
         }

@@ -7,12 +7,14 @@ use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::common::{tagged, wire};
 use conclave_consensus::execution::governance::Operation;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The height and the index at which each request was executed.
 #[derive(Default)]
 pub(super) struct ExactlyOnce {
     executed: BTreeMap<RequestKey, (Sequence, u32)>,
+    /// The refusals. A session may remember one, like any other result.
+    refused: BTreeSet<(RequestKey, Sequence, u32)>,
     /// Blocks up to here were judged.
     judged: Sequence,
 }
@@ -48,13 +50,17 @@ impl Check for ExactlyOnce {
                     }
                 }
                 Outcome::Duplicate { height: before, index: original } => {
-                    if self.executed.get(key) != Some(&(before, original)) {
+                    if self.executed.get(key) != Some(&(before, original))
+                        && (self.executed.contains_key(key)
+                            || !self.refused.contains(&(*key, before, original)))
+                    {
                         return Err(format!(
                             "block {height} calls a request a duplicate of number {original} in block {before}, which is another"
                         ));
                     }
                 }
-                Outcome::Opened { .. } | Outcome::Refused(_) => {}
+                Outcome::Refused(_) => _ = self.refused.insert((*key, height, index)),
+                Outcome::Opened { .. } => {}
             }
         }
         Ok(())

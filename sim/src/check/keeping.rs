@@ -74,7 +74,6 @@ impl Stability {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::plan::members::Changes;
     use crate::plan::{Attackers, Options};
 
     #[test]
@@ -89,12 +88,7 @@ mod tests {
     #[test]
     fn stable_views_are_required_only_without_faults_traitors_and_floods() {
         let attackers = |name: &str| Attackers::Named(name.to_owned());
-        let calm = |attackers| Options {
-            attackers,
-            calm: true,
-            changes: Changes::Never,
-            ..Options::default()
-        };
+        let calm = |attackers| Options { attackers, calm: true, plain: true, ..Options::default() };
         let of = |options: &Options| Stability::of(&Plan::new(1, options));
         assert_eq!(of(&calm(Attackers::None)), Stability::Since(0));
         assert_eq!(of(&calm(attackers("backup-replayer"))), Stability::Since(0));

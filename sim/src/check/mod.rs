@@ -8,10 +8,12 @@ mod accountability;
 pub(crate) mod acknowledged;
 mod agreement;
 mod bundles;
+pub(crate) mod callers;
 mod caps;
 pub(crate) mod certificates;
 mod charges;
 mod checkpoints;
+pub(crate) mod claims;
 pub(crate) mod copies;
 mod disputes;
 mod durability;
@@ -46,6 +48,7 @@ pub(crate) mod testing;
 mod unchecked_blocks;
 mod validity;
 
+pub use callers::Intent;
 pub use conclave_linearizability::linearizable;
 pub use disputes::NAME as DISPUTES;
 pub use epochs::Epochs;
@@ -124,6 +127,7 @@ pub enum Fact<'a> {
         from: u16,
         cluster: &'a Digest,
         members: &'a Membership,
+        frame: &'a [u8],
         message: AnyMessage<'a>,
     },
     /// A replica's engine keeps so many messages that it cannot use yet.
@@ -223,6 +227,12 @@ pub enum Fact<'a> {
     ServedPages { replica: u16, asked: &'a PageBatch, reply: &'a PageReply },
     /// A replica at this height tells a client how long a lease has left; `None` if it has no timer for it.
     LeaseTimer { replica: u16, lease: LeaseId, height: Sequence, remaining_ms: Option<u64> },
+    /// A caller asks a correct client for something.
+    Called { intent: Intent, writes: bool },
+    /// It is given the result of this request.
+    Returned { intent: Intent, request: &'a SignedRequest },
+    /// It is told that nothing was executed.
+    NotSent { intent: Intent },
     /// A correct client sent a request.
     Asked { client: u16, request: &'a SignedRequest },
     /// A correct client accepts an answer; `links` are the changes of members before it. Unless it `is_signed`, the client has
@@ -402,6 +412,7 @@ group! {
         agreement: agreement::Agreement,
         validity: validity::Validity,
         exactly_once: exactly_once::ExactlyOnce,
+        callers: callers::Callers,
         durability: durability::Durability,
         checkpoints: checkpoints::CheckpointAgreement,
         monotonic: monotonic::Monotonic,
@@ -424,6 +435,7 @@ group! {
     ByzantineChecks {
         certificates: certificates::Certificates,
         proofs: proofs::Proofs,
+claims: claims::Claims,
         disputes: disputes::Disputes,
         leaving: leaving::Leaving,
         seats: seats::Seats,

@@ -37,7 +37,7 @@ impl Check for Proofs {
     }
 
     fn see(&mut self, fact: &Fact<'_>, roles: &Roles) -> Result<(), String> {
-        let Fact::Accepted { replica, from, cluster, members, message } = *fact else {
+        let Fact::Accepted { replica, from, cluster, members, message, .. } = *fact else {
             return Ok(());
         };
         if !roles.is_correct(replica) {

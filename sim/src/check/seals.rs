@@ -17,10 +17,11 @@ use conclave_crypto::envelope::{Envelope, Opening, Secret, is_marked};
 use conclave_crypto::reached;
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::operators::sealer::{PREFIX, TAKEN};
-
 /// The name of the property.
 pub(crate) const NAME: &str = "seals";
+
+/// Prefixes within the rows and the events of the application. Owners try to seal them once they are closed.
+pub(crate) const OF_APPLICATION: [&str; 2] = ["app/empty/", "app.events/empty/"];
 
 /// A model of the sealed prefixes.
 #[derive(Default)]
@@ -29,7 +30,7 @@ pub(super) struct Seals {
     sealed: BTreeMap<String, String>,
     /// The highest number of each organization's keys.
     numbers: BTreeMap<String, u32>,
-    /// The keys that were put under the prefixes which owners try to seal. Nobody deletes them.
+    /// The keys that exist.
     keys: BTreeSet<Vec<u8>>,
     /// Blocks up to here were judged.
     judged: Sequence,
@@ -93,6 +94,9 @@ impl Seals {
                 return Err(format!("{organization} takes over {prefix}"));
             }
             Some(_) => {}
+            None if OF_APPLICATION.contains(&prefix.as_str()) => {
+                return Err(format!("{prefix} overlaps an application"));
+            }
             None if self
                 .sealed
                 .keys()
@@ -119,15 +123,16 @@ impl Seals {
     }
 
     fn change(&mut self, key: Vec<u8>, change: &KeyChange) -> Result<(), String> {
-        let KeyChange::Put { value, .. } = change else { return Ok(()) };
+        let KeyChange::Put { value, .. } = change else {
+            self.keys.remove(&key);
+            return Ok(());
+        };
         if self.sealed.keys().any(|it| key.starts_with(it.as_bytes()))
             && Envelope::parse(value).is_none()
         {
             return Err(format!("the sealed key {} gets a plain value", key.escape_ascii()));
         }
-        if [PREFIX, TAKEN].iter().any(|it| key.starts_with(it.as_bytes())) {
-            self.keys.insert(key);
-        }
+        self.keys.insert(key);
         Ok(())
     }
 }

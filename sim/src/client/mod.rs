@@ -16,6 +16,7 @@ use super::adversary::former_members;
 use super::check::Fact;
 use super::fabric::{Event, Fabric};
 use super::history::History;
+use super::keys;
 use super::plan::coordination::CoordinationPlan;
 use super::random::Random;
 use crate::client::coordination::Coordinator;
@@ -111,6 +112,8 @@ pub struct Client {
     core: Core,
     wiretap: Wiretap,
     home: ClientHome,
+    /// The keys of the replicas whose word it demands.
+    own_keys: Vec<PublicKey>,
     /// The replicas to which the present process has not connected yet.
     unconnected: BTreeSet<u16>,
     habit: Habit,
@@ -148,10 +151,12 @@ impl Client {
     /// Makes a client. The replicas connect to it when they start.
     #[must_use]
     pub fn new(fabric: &mut Fabric, index: u16, habit: Habit, mut random: Random) -> Self {
+        let own_keys = Vec::from_iter(habit.load.own_replica.map(|id| keys::replica(id).public()));
         let mut client = Self {
             index,
             home: ClientHome::new(&random),
-            core: process::core(fabric, index, &habit.load, None, &mut random),
+            core: process::core(fabric, index, &habit.load, &own_keys, None, &mut random),
+            own_keys,
             wiretap: Wiretap::new(index),
             unconnected: (0..fabric.n).collect(),
             habit,
@@ -175,6 +180,7 @@ impl Client {
             has_halted: false,
             answered: 0,
         };
+        client.wiretap.witnesses.own_keys.clone_from(&client.own_keys);
         client.go_on(fabric, &mut History::default());
         client
     }

@@ -10,6 +10,7 @@ use conclave_consensus::clients::client::client_core::CoreConfig;
 use conclave_consensus::clients::client::client_session::{ClientConfig, ClientSession, Handover};
 use conclave_consensus::common::epoch_chain::EpochChain;
 use conclave_consensus::common::types::ReplicaId;
+use conclave_crypto::PublicKey;
 use conclave_crypto::versions::{Capability, Feature, Version, WireProtocol};
 use std::sync::Arc;
 
@@ -20,6 +21,28 @@ impl Client {
     /// Replaces the client's process by a new one. The outcome of requests without an answer stays unknown.
     pub fn restart(&mut self, fabric: &mut Fabric, history: &mut History) {
         self.begin(fabric, history, None);
+    }
+
+    /// The replica whose word it demands.
+    #[must_use]
+    pub fn own_replica(&self) -> Option<u16> {
+        self.habit.load.own_replica
+    }
+
+    /// Adds these keys of a replica to those whose word it demands. Only a new process reads them.
+    pub fn trust(
+        &mut self,
+        fabric: &mut Fabric,
+        history: &mut History,
+        replica: u16,
+        keys: impl Iterator<Item = PublicKey>,
+    ) {
+        let new = Vec::from_iter(keys.filter(|key| !self.own_keys.contains(key)));
+        self.habit.load.own_replica = Some(replica);
+        if !new.is_empty() {
+            self.own_keys.extend(new);
+            self.restart(fabric, history);
+        }
     }
 
     /// Ends all its connections, and dials again.
@@ -110,12 +133,14 @@ impl Client {
         }
         self.reads.on_new_process();
         self.wiretap.on_new_process();
+        self.wiretap.witnesses.own_keys.clone_from(&self.own_keys);
         self.began_at = fabric.now;
         (self.lives_for, self.opens_since) = (self.habit.life, None);
         self.unconnected = (0..fabric.n).collect();
         // Most processes find the members in their home. The others begin with the genesis, as after a month away.
         let chain = self.random.chance(800).then(|| self.core.chain().clone());
-        self.core = core(fabric, self.index, &self.habit.load, chain, &mut self.random);
+        self.core =
+            core(fabric, self.index, &self.habit.load, &self.own_keys, chain, &mut self.random);
         self.open_session(fabric, handover);
         self.follow_members(fabric);
         self.go_on(fabric, history);
@@ -127,6 +152,7 @@ pub(super) fn core(
     fabric: &Fabric,
     client: u16,
     load: &Load,
+    own_keys: &[PublicKey],
     chain: Option<EpochChain>,
     random: &mut Random,
 ) -> Core {
@@ -142,8 +168,7 @@ pub(super) fn core(
         EpochChain::of_members(session.cluster, &session.membership, session.faults)
             .expect("keys made from seeds are usable")
     });
-    let own = load.own_replica.map(|id| keys::replica(id).public());
-    let chain = chain.with_own_replicas(own.into_iter().collect());
+    let chain = chain.with_own_replicas(own_keys.to_vec());
     let (limits, spread) = (Arc::new(fabric.genesis.limits.clone()), random.index(64));
     Core::new(CoreConfig {
         session,

@@ -4,7 +4,7 @@
 //! write it saw.
 
 use super::{Client, coordination, outcomes};
-use crate::check::Fact;
+use crate::check::{Fact, Intent};
 use crate::fabric::Fabric;
 use crate::history::{Action, Found, History, Operation};
 use crate::random::Random;
@@ -20,6 +20,8 @@ const GATHERS_PERMILLE: u64 = 700;
 pub(super) struct PendingRequest {
     /// Its records in the history.
     records: Vec<usize>,
+    /// What its caller has asked for.
+    intent: Intent,
     pub called: u64,
     pub is_large: bool,
     /// The order of the coordination that it carries out.
@@ -61,14 +63,14 @@ impl Client {
         self.order(fabric, history, order, records, None);
     }
 
-    /// Has a transaction ordered whose keys are not in the history.
+    /// Has operations ordered whose keys are not in the history.
     pub(crate) fn write(
         &mut self,
         fabric: &mut Fabric,
         history: &mut History,
-        transaction: &Transaction,
+        operations: Vec<u8>,
     ) {
-        let order = Order { operations: transaction.encode(), writes: true, is_renewal: false };
+        let order = Order { operations, writes: true, is_renewal: false };
         self.order(fabric, history, order, Vec::new(), None);
         self.go_on(fabric, history);
     }
@@ -88,7 +90,7 @@ impl Client {
 
     pub(super) fn order(
         &mut self,
-        fabric: &Fabric,
+        fabric: &mut Fabric,
         history: &mut History,
         order: Order,
         records: Vec<Operation>,
@@ -98,9 +100,13 @@ impl Client {
         history.operations.extend(records);
         let records = (first..history.operations.len()).collect();
         let is_large = self.habit.load.value_bytes > 0;
+        let intent = Intent::of(self.key_holder(), &order.operations);
+        fabric.saw(&Fact::Called { intent, writes: order.writes });
         self.calls += 1;
-        self.asked
-            .insert(self.calls, PendingRequest { records, called, is_large, order: coordinated });
+        self.asked.insert(
+            self.calls,
+            PendingRequest { records, intent, called, is_large, order: coordinated },
+        );
         let deadline_ms = self.habit.load.timeout.map_or(u64::MAX, |it| called_ms + it / 1000);
         self.core.order(self.calls, order, CallTime { called_ms, deadline_ms }, called_ms);
     }
@@ -154,7 +160,7 @@ impl Client {
     pub(super) fn on_proven(
         &mut self,
         (fabric, history): (&mut Fabric, &mut History),
-        PendingRequest { records, called, order, .. }: PendingRequest,
+        PendingRequest { records, intent, called, order, .. }: PendingRequest,
         Proven { completion, links }: &Proven,
     ) {
         let (client, now) = (self.index, fabric.now);
@@ -165,6 +171,7 @@ impl Client {
         let (header, is_signed) =
             (&completion.proof.block.header, !self.habit.load.skips_signatures);
         fabric.saw(&Fact::Answered { client, completion, links, called, is_signed });
+        fabric.saw(&Fact::Returned { intent, request: &completion.proof.request });
         self.wiretap.witnesses.judge_block(fabric, client, header, self.core.members());
         if let (Some(coordinator), Some(order)) = (&mut self.coordinator, order) {
             coordinator.on_completed(fabric, order, completion, links);
@@ -203,6 +210,7 @@ impl Client {
             }
             Failure::TimedOut { was_sent: true } | Failure::Aborted { .. } => {}
             _ => {
+                fabric.saw(&Fact::NotSent { intent: asked.intent });
                 for record in asked.records {
                     history.operations[record].returned = Some((now, Found::Refused));
                 }

@@ -47,6 +47,8 @@ pub(super) struct Witnesses {
     said: BTreeMap<Word, BTreeSet<(u16, Option<PublicKey>)>>,
     /// The tokens of the present reads.
     asked: BTreeSet<u64>,
+    /// The keys of which one has to vouch for each result, if there are any.
+    pub(super) own_keys: Vec<PublicKey>,
 }
 
 impl Word {
@@ -109,6 +111,7 @@ impl Witnesses {
             _ => liars(n) + 1,
         };
         require(fabric, (client, word), self.of(word, voters).len(), needed);
+        self.require_own(fabric, client, word);
     }
 
     /// As [`Self::judge`] for a block, which the voters of its own epoch may vouch for too.
@@ -124,6 +127,21 @@ impl Witnesses {
             self.said.get(&word).into_iter().flatten().map(|it| it.0).collect();
         let f = liars(voters.members().len()).min(fabric.checks.roles().epochs.f(header.epoch));
         require(fabric, (client, word), senders.len(), f + 1);
+        self.require_own(fabric, client, word);
+    }
+
+    fn require_own(&self, fabric: &mut Fabric, client: u16, word: Word) {
+        let mut keys = self.said.get(&word).into_iter().flatten().map(|(_, key)| key);
+        // A frame may come before the client knows its sender as a voter.
+        if !self.own_keys.is_empty()
+            && !keys.any(|key| key.is_none_or(|it| self.own_keys.contains(&it)))
+        {
+            fabric.checks.report(
+                NAME,
+                format!("c{client} accepts {word:?} without its own replica"),
+                fabric.now,
+            );
+        }
     }
 }
 

@@ -1,7 +1,9 @@
 //! The kinds of frames and requests that occur in runs. No property says anything about a kind that never occurs.
 //!
 //! A kind is a variant of an enum on the wire. The variants come from each enum's `Deserialize`, so a new one is missed at once.
+//! In requests, every enum at any depth counts.
 
+use super::variants::{of, within};
 use crate::check::Fact;
 use crate::engine::AnyMessage;
 use crate::fabric::ToClient;
@@ -11,13 +13,14 @@ use conclave_consensus::agreement::{byzantine, pbft, raft, tendermint};
 use conclave_consensus::clients::frames::client_wire::{ClientFrame, NodeFrame};
 use conclave_consensus::clients::frames::{browse_wire, feed_wire, page_wire, read_wire};
 use conclave_consensus::common::message::{Change, RequestBody, SignedRequest};
-use conclave_consensus::common::outcome::Found;
-use conclave_consensus::execution::kv::call::{Call, LeaseCall, Op};
+use conclave_consensus::common::outcome::{Found, Outcome};
+use conclave_consensus::common::tagged;
+use conclave_consensus::execution::governance::extended;
+use conclave_consensus::execution::kv::call::{self, Call, LeaseCall, Op};
 use conclave_consensus::execution::state_proof::RowName;
 use conclave_consensus::execution::{applications, governance, kv};
 use conclave_consensus::state_sync::TransferMessage;
-use serde::de::{self, DeserializeOwned, Visitor, value};
-use serde::{Serialize, forward_to_deserialize_any};
+use serde::Serialize;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
@@ -58,15 +61,14 @@ pub fn all() -> BTreeSet<Kind> {
         of::<feed_wire::Demand>,
         of::<browse_wire::Query>,
         of::<RowName>,
-        of::<RequestBody>,
-        of::<kv::Operation>,
+        within::<RequestBody>,
+        within::<kv::Transaction>,
         listed!(Call: Barrier, Op, Compact, Lease),
         listed!(Op: Range, Put, Delete, Txn),
-        of::<LeaseCall>,
-        of::<applications::Kind>,
-        of::<governance::Operation>,
-        of::<governance::Motion>,
-        of::<governance::Notice>,
+        within::<(call::Range, call::Put, call::Delete, call::Compare, LeaseCall)>,
+        within::<applications::Request<'static>>,
+        within::<governance::Operation>,
+        within::<extended::Operation>,
     ];
     enums.into_iter().flat_map(|variants| variants()).collect()
 }
@@ -104,56 +106,34 @@ pub(crate) fn see(fact: &Fact<'_>) {
         Fact::Sent { message: AnyMessage::Raft(message), .. } => note(|| message),
         Fact::Sent { message: AnyMessage::Succession(message), .. } => note(|| message),
         Fact::ServedPages { reply, .. } => note(|| reply),
-        Fact::Executed { executed, .. } => {
+        Fact::Executed { executed, .. } if SEEN.with_borrow(Option::is_some) => {
             note(|| &executed.batch.change);
-            executed.batch.requests.iter().for_each(|request| note_request(request));
+            executed
+                .batch
+                .requests
+                .iter()
+                .zip(&executed.results)
+                .for_each(|(request, it)| note_request(request, &it.outcome));
         }
         _ => {}
     }
 }
 
-fn note_request(request: &SignedRequest) {
-    note(|| {
-        let operations = request.operations().unwrap_or_default();
-        (
-            request.request(),
-            decode::<kv::Transaction>(operations),
-            Call::decode(operations).ok(),
-            applications::Request::decode(operations),
-            governance::Operation::decode(operations),
-        )
-    });
-}
-
-fn of<T: DeserializeOwned>() -> Vec<Kind> {
-    let mut variants: &[&str] = &[];
-    let _ = T::deserialize(Variants(&mut variants));
-    assert!(!variants.is_empty(), "{} is an enum", type_of::<T>());
-    variants.iter().map(|variant| (type_of::<T>(), *variant)).collect()
-}
-
-/// A deserializer that only learns the variants of an enum.
-struct Variants<'a>(&'a mut &'static [&'static str]);
-
-impl<'de> de::Deserializer<'de> for Variants<'_> {
-    type Error = value::Error;
-
-    fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Self::Error> {
-        Err(de::Error::custom("there is no value"))
-    }
-
-    fn deserialize_enum<V: Visitor<'de>>(
-        self,
-        _: &'static str,
-        variants: &'static [&'static str],
-        visitor: V,
-    ) -> Result<V::Value, Self::Error> {
-        *self.0 = variants;
-        self.deserialize_any(visitor)
-    }
-
-    forward_to_deserialize_any! {
-        bool i8 i16 i32 i64 u8 u16 u32 u64 f32 f64 char str string bytes byte_buf option unit unit_struct
-        newtype_struct seq tuple tuple_struct map struct identifier ignored_any
+/// Notes an executed request. The cluster repeats a tag that it knows in the result, so a new tag cannot be overlooked here.
+fn note_request(request: &SignedRequest, outcome: &[u8]) {
+    note(|| request.request());
+    let Some((operations, Outcome::Executed(result))) = request.operations().zip(decode(outcome))
+    else {
+        return;
+    };
+    match tagged::split(&result).and(tagged::split(operations)) {
+        None => note(|| decode::<kv::Transaction>(operations)),
+        Some((tagged::CALL, _)) => note(|| Call::decode(operations).ok()),
+        Some((tagged::APPLICATION, _)) => note(|| applications::Request::decode(operations)),
+        Some((tagged::GOVERNANCE, _)) => note(|| governance::Operation::decode(operations)),
+        Some((tagged::EXTENDED_GOVERNANCE, _)) => note(|| extended::Operation::decode(operations)),
+        // A vote has no variants.
+        Some((tagged::LEASES, _)) => {}
+        Some((tag, _)) => panic!("the kinds of requests lack the type of tag {tag}"),
     }
 }

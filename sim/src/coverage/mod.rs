@@ -3,6 +3,7 @@
 
 pub mod kinds;
 pub(crate) mod observed;
+mod variants;
 
 use conclave_config::Protocol;
 use std::collections::BTreeMap;

@@ -8,7 +8,6 @@ use crate::client::{Habit, Load};
 use crate::engine::Simulated;
 use crate::fabric::Conditions;
 use crate::node::{Fate, Speed};
-use crate::plan::members::Changes;
 use crate::plan::{Attackers, Fault, Options, Plan};
 use crate::world::backups::Backups;
 use crate::world::{Outcome, World};
@@ -127,7 +126,7 @@ impl CrashPoints {
             replicas: Some(self.replicas),
             attackers: Attackers::None,
             calm: true,
-            changes: Changes::Never,
+            plain: true,
             ..Options::default()
         };
         let mut plan = Plan::new(7, &options);

@@ -42,8 +42,8 @@ impl Searched {
     #[must_use]
     pub fn command(&self) -> Option<String> {
         let Catch { seed, shape, .. } = self.caught.as_ref()?;
-        let (name, arguments) = (self.mistake.name, shape.arguments());
-        Some(format!("conclave-sim run --seed {seed}{arguments} --mistake {name}"))
+        let arguments = shape.options(Some(self.mistake.name)).arguments();
+        Some(format!("conclave-sim run --seed {seed}{arguments}"))
     }
 }
 

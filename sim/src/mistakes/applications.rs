@@ -2,16 +2,10 @@
 
 use super::{FAULTS, Mistake, Shape, mistake};
 use crate::application::{RESULTS, ROWS};
-use crate::plan::coordination::Coordination;
-use crate::plan::members::Changes;
+use crate::plan::Switch;
 
-/// Faults, and an application that tries every rule. The command line takes no choice of coordination beside it.
-pub(super) const PROBED: Shape = Shape {
-    application: Some("probe"),
-    replicas: Some(4),
-    coordination: Coordination::Random,
-    ..FAULTS
-};
+/// Faults, and an application that tries every rule.
+pub(super) const PROBED: Shape = Shape { application: Some("probe"), replicas: Some(4), ..FAULTS };
 
 /// The same application, and nothing fails.
 const CALM: &[Shape] = &[Shape { calm: true, ..PROBED }];
@@ -21,7 +15,7 @@ pub(super) const ALL: &[Mistake] = &[
         "application-before-switch",
         "a call gets an application's result before the switch of versions",
         &[RESULTS],
-        &[Shape { changes: Changes::Always, calm: true, ..PROBED }],
+        &[Shape { changes: Switch::Always, calm: true, ..PROBED }],
     ),
     mistake(
         "transaction-writes-application-rows",

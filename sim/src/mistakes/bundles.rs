@@ -2,13 +2,13 @@
 
 use super::members::{QUIET, lying};
 use super::{Mistake, Shape, mistake};
-use crate::plan::members::Changes;
+use crate::plan::Switch;
 
 const FORGED: &[Shape] = &[lying("bundle-forging-client"), lying("bundle-forger")];
 
 /// The cluster stays at version 1.
 const fn unswitched(attack: &'static str) -> Shape {
-    Shape { changes: Changes::Never, ..lying(attack) }
+    Shape { changes: Switch::Never, ..lying(attack) }
 }
 
 pub(super) const ALL: &[Mistake] = &[

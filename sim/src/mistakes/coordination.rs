@@ -3,13 +3,11 @@
 use super::{FAULTS, Mistake, Shape, Who, mistake};
 use crate::check::store::{COMPACTED, EVENTS, GOES_ON, LEASES_LAST, PAGES, RESULTS, TOKENS};
 use crate::client::witnesses;
-use crate::plan::coordination::Coordination;
-use crate::plan::members::Changes;
-use crate::plan::pruning::Pruning;
+use crate::plan::Switch;
 use conclave_config::Protocol;
 
 /// Four replicas whose clients coordinate during faults.
-const FAULTY: Shape = Shape { coordination: Coordination::Always, replicas: Some(4), ..FAULTS };
+const FAULTY: Shape = Shape { coordination: Switch::Always, replicas: Some(4), ..FAULTS };
 
 /// Nobody lies and nothing fails.
 const CALM: Shape = Shape { calm: true, ..FAULTY };
@@ -18,13 +16,13 @@ const CALM: Shape = Shape { calm: true, ..FAULTY };
 const RAFT: Shape = Shape { protocol: Protocol::Raft, replicas: Some(3), ..FAULTY };
 
 /// The same while they prune their blocks, and so lose their changes.
-const PRUNING: Shape = Shape { pruning: Pruning::Always, ..RAFT };
+const PRUNING: Shape = Shape { pruning: Switch::Always, ..RAFT };
 
 /// The same without faults. It is the cheapest kind of run.
 const CALM_RAFT: Shape = Shape { calm: true, ..RAFT };
 
 /// A voter is added.
-const ADDING: Shape = Shape { changes: Changes::Always, wish: Some("add"), ..CALM };
+const ADDING: Shape = Shape { changes: Switch::Always, wish: Some("add"), ..CALM };
 
 /// One of four replicas plays this attack, and nothing else goes wrong.
 const fn liar(attack: &'static str) -> Shape {
@@ -48,7 +46,7 @@ pub(super) const ALL: &[Mistake] = &[
         "revisions-start-low",
         "the counter of revisions starts below the heights of existing rows",
         &[RESULTS, PAGES, EVENTS],
-        &[Shape { changes: Changes::Always, ..CALM_RAFT }],
+        &[Shape { changes: Switch::Always, ..CALM_RAFT }],
     ),
     mistake(
         "compaction-beyond-prefix",
@@ -168,7 +166,7 @@ pub(super) const ALL: &[Mistake] = &[
         "watch-waits-for-lost-history",
         "a watch waits for changes that too few correct replicas have",
         &[GOES_ON],
-        &[Shape { pruning: Pruning::Always, ..liar("feed-refuser") }],
+        &[Shape { pruning: Switch::Always, ..liar("feed-refuser") }],
     ),
     mistake(
         "watch-resumes-at-the-barrier",

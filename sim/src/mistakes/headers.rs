@@ -3,7 +3,7 @@
 use super::members::QUIET;
 use super::{Mistake, Shape, mistake};
 use crate::plan::StoryChoice;
-use crate::plan::pruning::Pruning;
+use crate::plan::Switch;
 use crate::world::browsing;
 
 const PROVEN: &[&str] = &[browsing::NAME];
@@ -56,7 +56,7 @@ pub(super) const ALL: &[Mistake] = &[
         &[Shape {
             story: StoryChoice::Story("damage-below-a-gap"),
             wish: Some("limit"),
-            pruning: Pruning::Always,
+            pruning: Switch::Always,
             ..QUIET
         }],
     ),

@@ -1,11 +1,11 @@
 //! The mistakes in versions, governance and changes of members.
 
 use super::{FAULTS, Mistake, Shape, Who, mistake};
-use crate::plan::members::Changes;
+use crate::plan::Switch;
 use conclave_config::Protocol;
 
 /// The members change during faults, and nobody lies.
-const FAULTY: Shape = Shape { changes: Changes::Always, ..FAULTS };
+const FAULTY: Shape = Shape { changes: Switch::Always, ..FAULTS };
 
 /// The members of a small cluster change, and nothing fails.
 pub(super) const QUIET: Shape = Shape { calm: true, replicas: Some(4), ..FAULTY };

@@ -24,13 +24,9 @@ mod voters;
 
 use super::application::Workload;
 use super::operators::Wish;
-use super::plan::coordination::Coordination;
-use super::plan::members::Changes;
-use super::plan::pruning::Pruning;
 use super::plan::short::Length;
-use super::plan::slow_links::SlowLinks;
 use super::plan::unequal::Unequal;
-use super::plan::{Attackers, Options, StoryChoice, protocol_arguments};
+use super::plan::{Attackers, Options, StoryChoice, Switch};
 use conclave_config::Protocol;
 use conclave_consensus::agreement::raft::family::Relative;
 
@@ -51,18 +47,18 @@ pub struct Shape {
     pub story: StoryChoice,
     /// The number of replicas; the seed decides where there is none.
     pub replicas: Option<u16>,
-    /// Whether the members change.
-    pub changes: Changes,
+    /// Whether the members change. If the seed decides that, it adds other features too, as in a default hunt.
+    pub changes: Switch,
     /// The name of the change that the operators try first.
     pub wish: Option<&'static str>,
     /// Whether replicas prune their blocks.
-    pub pruning: Pruning,
+    pub pruning: Switch,
     /// Whether clients use revisions, watches and leases.
-    pub coordination: Coordination,
+    pub coordination: Switch,
     /// The name of the application that is deployed and called.
     pub application: Option<&'static str>,
     /// Whether hosts have little bandwidth.
-    pub slow_links: SlowLinks,
+    pub slow_links: Switch,
     /// The situation of a run with unequal clients or members.
     pub unequal: Option<Unequal>,
     /// Whether its runs are long or short.
@@ -111,39 +107,9 @@ impl Shape {
             unequal: self.unequal,
             length: self.length,
             colluders: self.colluders,
-            independent: false,
+            plain: changes != Switch::Random,
+            ..Options::default()
         }
-    }
-
-    /// The arguments that ask `conclave-sim` for this shape.
-    #[must_use]
-    pub fn arguments(&self) -> String {
-        if let Some(colluders) = self.colluders {
-            return format!("{} --colluders {colluders}", protocol_arguments(self.protocol));
-        }
-        if self.unequal.is_some() {
-            return protocol_arguments(self.protocol) + &Unequal::arguments(self.unequal);
-        }
-        let calm = if self.calm { " --calm" } else { "" };
-        let hasty = if self.hasty { " --hasty" } else { "" };
-        let attack = match self.attack {
-            Who::Random => String::new(),
-            Who::None => " --attack none".to_owned(),
-            Who::Named(name) => format!(" --attack {name}"),
-        };
-        let story = self.story.arguments();
-        let replicas = self.replicas.map_or(String::new(), |n| format!(" --replicas {n}"));
-        let protocol = self.options(None).protocol_arguments();
-        let (changes, pruning) = (self.changes.arguments(), self.pruning.arguments());
-        let wish = self.wish.map_or(String::new(), |name| format!(" --wish {name}"));
-        let coordination = self.coordination.arguments();
-        let application =
-            self.application.map_or(String::new(), |it| format!(" --application {it}"));
-        format!(
-            "{protocol}{replicas}{attack}{calm}{hasty}{story}{changes}{wish}{pruning}{coordination}{application}{}{}",
-            self.slow_links.arguments(),
-            self.length.arguments()
-        )
     }
 }
 
@@ -170,12 +136,12 @@ const SEED: Shape = Shape {
     hasty: false,
     story: StoryChoice::Nothing,
     replicas: None,
-    changes: Changes::Never,
+    changes: Switch::Never,
     wish: None,
-    pruning: Pruning::Never,
-    coordination: Coordination::Never,
+    pruning: Switch::Never,
+    coordination: Switch::Never,
     application: None,
-    slow_links: SlowLinks::Random,
+    slow_links: Switch::Random,
     unequal: None,
     length: Length::Long,
     colluders: None,

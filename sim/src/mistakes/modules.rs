@@ -3,13 +3,14 @@
 use super::applications::PROBED;
 use super::{Mistake, Shape, mistake};
 use crate::application::{RESULTS, ROWS, STREAMS};
-use crate::plan::members::Changes;
+use crate::plan::Switch;
+use crate::plan::short::Length;
 
 const MODULE: Shape = Shape { application: Some("module"), calm: true, ..PROBED };
 const CALM: &[Shape] = &[MODULE];
 
 /// The cluster may have version 3 for a while.
-const SWITCHING: &[Shape] = &[Shape { changes: Changes::Always, calm: false, ..MODULE }];
+const SWITCHING: &[Shape] = &[Shape { changes: Switch::Always, calm: false, ..MODULE }];
 
 pub(super) const ALL: &[Mistake] = &[
     mistake(
@@ -77,7 +78,7 @@ pub(super) const ALL: &[Mistake] = &[
         "debt-before-switch",
         "fuel becomes a debt before version 4",
         &[RESULTS],
-        &[Shape { changes: Changes::Always, ..PROBED }],
+        &[Shape { changes: Switch::Always, length: Length::Short, ..MODULE }],
     ),
     mistake("debt-ends-with-its-block", "no debt of fuel is stored", &[RESULTS], CALM),
     mistake(

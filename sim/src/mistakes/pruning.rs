@@ -1,11 +1,10 @@
 //! The mistakes in pruning.
 
 use super::{FAULTS, Mistake, Shape, Who, mistake};
-use crate::plan::members::Changes;
-use crate::plan::pruning::Pruning;
+use crate::plan::Switch;
 
 /// Replicas prune during faults.
-const PRUNING: Shape = Shape { changes: Changes::Always, pruning: Pruning::Always, ..FAULTS };
+const PRUNING: Shape = Shape { changes: Switch::Always, pruning: Switch::Always, ..FAULTS };
 
 const SERVES: &[&str] = &["a state takes the place of pruned blocks"];
 

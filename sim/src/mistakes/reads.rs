@@ -1,7 +1,7 @@
 //! The mistakes in quorum reads and direct reads.
 
 use super::{ANY, FAULTS, Mistake, RAFT, Shape, mistake, told, with};
-use crate::plan::members::Changes;
+use crate::plan::Switch;
 
 const CHECK: &[&str] = &["quorum reads"];
 
@@ -38,7 +38,7 @@ pub(super) const ALL: &[Mistake] = &[
         "read-of-other-voters-counted",
         "a client counts replies from states with other voters than it knows",
         CHECK,
-        &[Shape { changes: Changes::Always, wish: Some("add"), calm: true, ..FAULTS }],
+        &[Shape { changes: Switch::Always, wish: Some("add"), calm: true, ..FAULTS }],
     ),
     mistake(
         "read-results-not-compared",

@@ -1,7 +1,7 @@
 //! The mistakes in the leader changes of Paxos, VSR and ZAB.
 
 use super::{ELECTIONS, Mistake, Shape, mistake, told};
-use crate::plan::members::Changes;
+use crate::plan::Switch;
 use conclave_config::Protocol;
 use conclave_consensus::agreement::raft::family::Relative::{self, Paxos, Vsr, Zab};
 
@@ -21,7 +21,7 @@ const fn among(voters: u16, relative: Relative, story: &'static str) -> Shape {
         protocol: Protocol::Raft,
         relative: Some(relative),
         replicas: Some(voters),
-        changes: Changes::Always,
+        changes: Switch::Always,
         ..told(story)
     }
 }

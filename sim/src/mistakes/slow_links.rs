@@ -3,7 +3,7 @@
 use super::{FAULTS, Mistake, Shape, mistake, with};
 use crate::check::copies;
 use crate::client::wiretap::FEW_RESENDS;
-use crate::plan::slow_links::SlowLinks;
+use crate::plan::Switch;
 use crate::world::slow_links::{LIARS_RAISE_NOTHING, OVERLOAD_LEAVES};
 use conclave_config::Protocol;
 
@@ -11,7 +11,7 @@ const STUCK: &[&str] = &["liveness", "catching up", copies::NAME];
 
 /// The links are slow, and nothing else is wrong.
 const SLOW: &[Shape] = &[PBFT, Shape { protocol: Protocol::Tendermint, ..PBFT }];
-const PBFT: Shape = Shape { slow_links: SlowLinks::Always, calm: true, ..FAULTS };
+const PBFT: Shape = Shape { slow_links: Switch::Always, calm: true, ..FAULTS };
 
 pub(super) const ALL: &[Mistake] = &[
     mistake(
@@ -72,6 +72,6 @@ pub(super) const ALL: &[Mistake] = &[
         "every-request-is-resent",
         "a client that hears nothing repeats all its requests",
         &[FEW_RESENDS],
-        &[Shape { slow_links: SlowLinks::Always, ..FAULTS }],
+        &[Shape { slow_links: Switch::Always, ..FAULTS }],
     ),
 ];

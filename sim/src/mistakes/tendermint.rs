@@ -3,7 +3,7 @@
 use super::{FAULTS, Mistake, Shape, Who, mistake, told, with};
 use crate::check::proofs;
 use crate::check::tendermint::turns;
-use crate::plan::members::Changes;
+use crate::plan::Switch;
 use crate::plan::short::Length;
 use crate::story::rounds::{PROMPT, THRIFTY};
 use conclave_config::Protocol;
@@ -26,7 +26,7 @@ const fn against(attack: &'static str) -> Shape {
 
 const REJOINING: Shape = Shape {
     replicas: Some(7),
-    changes: Changes::Always,
+    changes: Switch::Always,
     wish: Some("remove-liar"),
     ..against("turn-rejoiner")
 };

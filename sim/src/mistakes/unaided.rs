@@ -1,20 +1,18 @@
 //! Mistakes that were written without a look at the attackers. Most are searched for with the seeds of a default hunt.
 
 use super::{Mistake, SEED, Shape, Who, mistake};
-use crate::check::{following, proofs, store};
+use crate::check::{claims, following, proofs, store};
 use crate::client::witnesses;
 use crate::plan::StoryChoice;
-use crate::plan::coordination::Coordination;
-use crate::plan::members::Changes;
-use crate::plan::pruning::Pruning;
+use crate::plan::Switch;
 use crate::plan::short::Length;
 use crate::world::browsing;
 use conclave_config::Protocol;
 
 const PBFT: Shape = Shape {
-    changes: Changes::Random,
-    pruning: Pruning::Random,
-    coordination: Coordination::Random,
+    changes: Switch::Random,
+    pruning: Switch::Random,
+    coordination: Switch::Random,
     length: Length::Mixed,
     ..SEED
 };
@@ -140,5 +138,22 @@ pub(super) const ALL: &[Mistake] = &[
         "a replica vouches for a key's value at revisions before its last put",
         &[store::PAGES],
         &[PBFT],
+    ),
+    mistake(
+        "view-change-without-certificate",
+        "a VIEW-CHANGE may claim a checkpoint without any certificate",
+        &[claims::NAME],
+        &[Shape {
+            hasty: true,
+            calm: true,
+            length: Length::Short,
+            ..super::with("view-change-liar")
+        }],
+    ),
+    mistake(
+        "precommit-without-polka",
+        "a precommit for a batch needs no polka",
+        &[claims::NAME],
+        &[TENDERMINT],
     ),
 ];

@@ -1,18 +1,18 @@
 //! The mistakes in Raft's changes of versions and voters.
 
 use super::{FAULTS, Mistake, Shape, mistake, told};
-use crate::plan::members::Changes;
+use crate::plan::Switch;
 use conclave_config::Protocol;
 
 /// The members change during faults.
-const FAULTY: Shape = Shape { protocol: Protocol::Raft, changes: Changes::Always, ..FAULTS };
+const FAULTY: Shape = Shape { protocol: Protocol::Raft, changes: Switch::Always, ..FAULTS };
 
 /// This story with so many voters, and no other faults.
 const fn among(voters: u16, story: &'static str) -> Shape {
     Shape {
         protocol: Protocol::Raft,
         replicas: Some(voters),
-        changes: Changes::Always,
+        changes: Switch::Always,
         ..told(story)
     }
 }

@@ -88,7 +88,14 @@ impl<E: Simulated> Node<E> {
         };
         let (cluster, members) =
             (&process.decode_context.cluster, &process.decode_context.membership);
-        fabric.saw(&Fact::Accepted { replica, from, cluster, members, message: E::said(&message) });
+        fabric.saw(&Fact::Accepted {
+            replica,
+            from,
+            cluster,
+            members,
+            frame: bytes,
+            message: E::said(&message),
+        });
         if let Some(Message::PrePrepare(proposal)) = E::said(&message).in_pbft_terms().as_deref() {
             fabric.saw(&Fact::Proposed { batch: &proposal.batch });
         }

@@ -1,9 +1,8 @@
 //! The errands by which operators work through the [`Agenda`](crate::application::Agenda) of an application.
 
 use super::errand::{Errand, Step};
-use super::wishes::decide;
 use super::{Operators, Scene};
-use crate::application::Item;
+use crate::application::{Item, Proposal};
 use crate::engine::Simulated;
 use crate::keys;
 use conclave_consensus::common::join::Join;
@@ -19,36 +18,23 @@ impl Operators {
         }
         let Some((pause, item)) = self.agenda.0.pop_front() else { return };
         let mut steps = vec![Step::Pause(pause)];
-        // These may never name an owner.
-        let faulty = scene.faulty().filter(|node| scene.chronicle().is_voter(node.id));
-        let without = faulty.map(|node| keys::member(node.id).id).collect();
+        let voters = scene.chronicle().voters().iter().map(|it| it.id.0);
         match item {
-            Item::Module(deploy, sent, named) => {
-                let motion = Motion::DeployModule {
-                    deploy: Deploy { without, ..deploy },
-                    digest: conclave_module::digest(&named),
-                };
-                steps.extend([Step::Propose(Box::new(motion), sent), Step::Pass]);
+            Item::Vote(proposal @ Proposal::Extended(_)) => {
+                steps.push(propose(proposal, scene));
+                steps.extend(voters.map(Step::Approve));
             }
-            Item::Decide(mut motion) => {
-                if let Motion::Deploy(deploy) | Motion::DeployBuild { deploy, .. } = &mut *motion {
-                    deploy.without = without;
-                }
-                if let Motion::DeployBuild { deploy, digest } = &mut *motion {
-                    let builds = Build::all_in(&scene.fabric.applications());
-                    *digest = Build::digest_among(&builds, &deploy.application, deploy.version)
-                        .expect("the version names its source");
-                }
-                steps.extend(decide(*motion));
-            }
-            Item::Configure([first, second]) => {
-                let votes = || scene.chronicle().voters().iter().map(|it| Step::Approve(it.id.0));
-                steps.extend([
-                    Step::ProposeExtended(first),
-                    Step::SetAside,
-                    Step::ProposeExtended(second),
-                ]);
-                steps.extend(votes().chain([Step::SetAside]).chain(votes()));
+            Item::Vote(proposal) => steps.extend([propose(proposal, scene), Step::Pass]),
+            Item::Race([first, second]) => {
+                steps.extend([propose(first, scene), Step::SetAside, propose(second, scene)]);
+                let mut votes = Vec::from_iter(voters.flat_map(|id| {
+                    [
+                        vec![Step::Approve(id)],
+                        vec![Step::SetAside, Step::Approve(id), Step::SetAside],
+                    ]
+                }));
+                self.random.shuffle(&mut votes);
+                steps.extend(votes.into_iter().flatten());
             }
             Item::Reader(operations) => {
                 let reader = self.new_key();
@@ -61,5 +47,30 @@ impl Operators {
         let mut errand = Errand::new(steps, scene.fabric.now);
         errand.is_on_agenda = true;
         self.errands.push(errand);
+    }
+}
+
+/// The step that makes a proposal, with what is known only during the run.
+fn propose<E: Simulated>(proposal: Proposal, scene: &Scene<'_, E>) -> Step {
+    // These may never name an owner.
+    let faulty = scene.faulty().filter(|node| scene.chronicle().is_voter(node.id));
+    let without = faulty.map(|node| keys::member(node.id).id).collect();
+    match proposal {
+        Proposal::Extended(motion) => Step::ProposeExtended(motion),
+        Proposal::Module(deploy, sent, named) => {
+            let (deploy, digest) = (Deploy { without, ..deploy }, conclave_module::digest(&named));
+            Step::Propose(Box::new(Motion::DeployModule { deploy, digest }), sent)
+        }
+        Proposal::Motion(mut motion) => {
+            if let Motion::Deploy(deploy) | Motion::DeployBuild { deploy, .. } = &mut *motion {
+                deploy.without = without;
+            }
+            if let Motion::DeployBuild { deploy, digest } = &mut *motion {
+                let builds = Build::all_in(&scene.fabric.applications());
+                *digest = Build::digest_among(&builds, &deploy.application, deploy.version)
+                    .expect("the version names its source");
+            }
+            Step::Propose(motion, Vec::new())
+        }
     }
 }

@@ -1,8 +1,9 @@
 //! The changes that operators want, and the steps that each takes.
 
 use super::errand::{Errand, Step};
-use super::{Abuse, Operators, Scene};
+use super::{Abuse, Operators, Scene, sealer};
 use crate::adversary::Traitor;
+use crate::application;
 use crate::engine::Simulated;
 use crate::fabric::Event;
 use crate::keys;
@@ -10,7 +11,7 @@ use conclave_consensus::common::join::{Join, Seat};
 use conclave_consensus::common::membership::Role;
 use conclave_consensus::common::types::{ClientId, ReplicaId};
 use conclave_consensus::execution::governance::{
-    FirstKeys, Motion, Operation, RecoveryPart, Seating,
+    FirstKeys, Motion, Operation, RecoveryPart, Seating, extended,
 };
 use conclave_consensus::execution::kv::Transaction;
 use conclave_crypto::Digest;
@@ -365,16 +366,15 @@ pub(super) fn decide(motion: Motion) -> Vec<Step> {
     vec![Step::Propose(Box::new(motion), Vec::new()), Step::Pass]
 }
 
-/// An owner reads all that governance knows and names a client. Then the owners compact the store and recover a key into it.
+/// An owner reads all that governance knows and names a client. Then the owners compact the store and recover keys into it, some of
+/// which lie under prefixes that may be closed.
 fn upkeep<E: Simulated>(scene: &Scene<'_, E>) -> Option<Vec<Step>> {
-    // The models of the store and of applications know nothing of these motions.
-    if scene.fabric.reference.is_some() || scene.fabric.application.is_some() {
-        return None;
-    }
-    let ((owner, _), client) = (owner_and_organization(0, scene)?, keys::client(0).public());
+    let ((owner, organization), client) =
+        (owner_and_organization(0, scene)?, keys::client(0).public());
     let send = |operation: Operation| Step::Send(owner, operation.encode());
+    let row = |prefix| (format!("{prefix}recovered").into_bytes().into(), b"1".to_vec().into());
     let part = RecoveryPart {
-        rows: vec![(b"recovered".to_vec().into(), b"1".to_vec().into())],
+        rows: [application::EVENTS, "k/", sealer::PREFIX].map(row).into(),
         next: Digest::ZERO,
     };
     let mut steps = Vec::from(
@@ -389,8 +389,16 @@ fn upkeep<E: Simulated>(scene: &Scene<'_, E>) -> Option<Vec<Step>> {
         ]
         .map(send),
     );
+    let reads = [
+        extended::Operation::ListSeals,
+        extended::Operation::ShowGeneration { prefix: sealer::PREFIX.to_owned(), number: 1 },
+        extended::Operation::CheckPrefix { prefix: sealer::PREFIX.to_owned(), organization },
+        extended::Operation::ListProposals,
+        extended::Operation::ListEventPrefixes,
+    ];
+    steps.extend(reads.map(|it| Step::Send(owner, it.encode())));
     steps.extend(decide(Motion::Compact { revision: 2 }));
-    steps.extend(decide(Motion::Recover { state: part.digest(), keys: 1 }));
+    steps.extend(decide(Motion::Recover { state: part.digest(), keys: part.rows.len() as u64 }));
     steps.push(send(Operation::Recover(part)));
     Some(steps)
 }

@@ -1,10 +1,6 @@
 //! Options that exclude each other. A run would ignore one of them, and pass without having tried it.
 
-use super::coordination::Coordination;
-use super::members::Changes;
-use super::pruning::Pruning;
-use super::slow_links::SlowLinks;
-use super::{Attackers, Options, StoryChoice};
+use super::{Attackers, Feature, Options, StoryChoice, Switch};
 use crate::adversary::catalogue;
 use crate::story;
 use conclave_config::Protocol;
@@ -19,18 +15,16 @@ impl Options {
     #[must_use]
     pub fn contradiction(&self) -> Option<String> {
         let (protocol, is_raft) = (self.protocol, self.protocol == Protocol::Raft);
-        let changes = self.wish.is_some() || self.pruning == Pruning::Always;
+        let changes = self.wish.is_some() || self.pruning == Switch::Always;
         if is_raft && (self.independent || self.colluders.is_some()) {
             return Some("no replica of raft is independent".to_owned());
         }
         if self.unequal.is_some_and(|it| !it.occurs_with(protocol)) {
             return Some("this situation of --unequal needs pbft or tendermint".to_owned());
         }
-        if self.independent && self.pruning == Pruning::Always {
-            return Some(
-                "independent replicas need their peers' blocks, which --pruning always deletes"
-                    .to_owned(),
-            );
+        let conflict = |one: Feature| self.features().find_map(|other| one.conflict(other));
+        if let Some(why) = self.features().find_map(conflict) {
+            return Some(why.to_owned());
         }
         if let StoryChoice::Story(name) = self.story
             && let Some(story) = story::named(name)
@@ -59,15 +53,11 @@ impl Options {
             if is_raft {
                 return Some("nobody lies in a run of raft, so it takes no --attack".to_owned());
             }
-            if self.coordination == Coordination::Never
+            if self.coordination == Switch::Never
                 && catalogue::number_of(name).is_some_and(|it| ON_COORDINATION.contains(&it))
             {
                 return Some(format!("{name} has nothing to attack with --coordination never"));
             }
-        }
-        if self.slow_links == SlowLinks::Always && self.excludes_slow_links() {
-            let others = "story, haste, change, pruning, coordination or application";
-            return Some(format!("a run with slow links has no {others}"));
         }
         if let Some(name) = self.mistake.filter(|it| it.starts_with("raft-") && !is_raft) {
             return Some(format!("the mistake {name} needs --protocol raft"));
@@ -84,13 +74,8 @@ impl Options {
         if !is_raft && self.replicas.is_some_and(|n| n < 4) {
             return Some(format!("{protocol} needs at least 4 replicas"));
         }
-        (changes
-            && self.changes == Changes::Never
-            && self.coordination != Coordination::Always
-            && self.application.is_none())
-        .then(|| {
-            "--wish and --pruning always need changes, which --changes never forbids".to_owned()
-        })
+        let is_ignored = self.wish.is_some() && !self.switches();
+        is_ignored.then(|| "--wish needs changes, which --changes never forbids".to_owned())
     }
 }
 

@@ -1,28 +1,11 @@
 //! The part of a plan in which clients use calls, reads at a revision, watches, leases and locks.
-//!
-//! It is drawn from a generator of its own, so that the other seeds stay as they are.
 
-use super::{Attackers, Fault, Options, Plan, StoryChoice};
+use super::{Attackers, Fault, Options, Plan};
 use crate::adversary;
 use crate::random::Random;
 
-/// Seeds of a thousand that coordinate, among those whose cluster switches its version.
-const PERMILLE: u64 = 300;
-
 /// Faults that are to meet the votes on leases last this long, microseconds. The first votes come after three seconds.
 const VOTES_UNTIL: u64 = 4_500_000;
-
-/// Whether clients use revisions, watches and leases.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
-pub enum Coordination {
-    /// The seed decides; in about one run of ten they do
-    #[default]
-    Random,
-    /// In every run; the cluster switches its version even if its members never change
-    Always,
-    /// In no run
-    Never,
-}
 
 /// Everything that a seed decides about coordination.
 #[derive(Clone, Debug)]
@@ -44,37 +27,11 @@ pub struct CoordinationPlan {
     pub random: Random,
 }
 
-impl Coordination {
-    /// The command-line arguments that ask for this.
-    #[must_use]
-    pub fn arguments(self) -> &'static str {
-        match self {
-            Self::Random => "",
-            Self::Always => " --coordination always",
-            Self::Never => " --coordination never",
-        }
-    }
-}
-
-/// Whether the options ask for coordination, or for an attack on it.
-pub(super) fn is_asked(options: &Options) -> bool {
-    let is_attacked = matches!(&options.attackers, Attackers::Named(name) if attacks_it(name));
-    options.coordination == Coordination::Always
-        || (options.coordination == Coordination::Random && is_attacked)
-}
-
-/// Lets the clients of a plan coordinate, if its seed says so.
+/// Lets the clients of a plan coordinate.
 pub(super) fn add(plan: &mut Plan, options: &Options) {
     let mut random = Random::new(plan.seed ^ u64::from_le_bytes(*b"watches."));
-    // A run that was asked for with a certain attack, story or change is about that.
-    let is_drawn = random.chance(PERMILLE)
-        && options.coordination == Coordination::Random
-        && options.story == StoryChoice::Nothing
-        && options.wish.is_none()
-        && !matches!(options.attackers, Attackers::Named(_));
-    if !(is_drawn || is_asked(options)) || plan.members.is_none() {
-        return;
-    }
+    // The recorded seeds of fixed bugs depend on this.
+    random.draw();
     if options.attackers == Attackers::Random {
         arm(&mut random, plan);
     }
@@ -97,6 +54,7 @@ pub(super) fn add(plan: &mut Plan, options: &Options) {
         && plan.story.is_none()
         && plan.hostile.is_empty()
         && !plan.hasty
+        && options.application.is_none()
         && plan.members.as_ref().is_some_and(|members| members.wishes.is_empty())
         && attacks(plan).all(attacks_it);
     let (steps, compacts) = (random.between(10, 30), random.chance(500));
@@ -134,27 +92,6 @@ fn attacks(plan: &Plan) -> impl Iterator<Item = &'static str> {
     plan.traitors.iter().map(|(_, attacks)| attacks).chain(joiners).flatten().copied()
 }
 
-fn attacks_it(name: &str) -> bool {
+pub(super) fn attacks_it(name: &str) -> bool {
     adversary::of_coordination().iter().any(|attack| attack.name == name)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_tenth_of_the_seeds_coordinate_and_the_others_keep_their_plans() {
-        let never = Options { coordination: Coordination::Never, ..Options::default() };
-        let mut coordinating = 0;
-        for seed in 0..500 {
-            let (drawn, plain) = (Plan::new(seed, &Options::default()), Plan::new(seed, &never));
-            assert!(plain.coordination.is_none());
-            if drawn.coordination.is_some() {
-                coordinating += 1;
-            } else {
-                assert_eq!((drawn.faults, drawn.traitors), (plain.faults, plain.traitors));
-            }
-        }
-        assert!((25..80).contains(&coordinating), "{coordinating}");
-    }
 }

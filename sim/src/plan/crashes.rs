@@ -1,6 +1,4 @@
 //! The differences in plans for a protocol whose replicas crash and never lie.
-//!
-//! They are drawn from a generator of their own, so that the other plans stay as they are.
 
 use super::Fault;
 use crate::random::Random;

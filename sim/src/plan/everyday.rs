@@ -1,6 +1,4 @@
 //! Conditions of networks and clients that occur even where nothing is wrong.
-//!
-//! They are drawn from a generator of their own, so that the faults of a seed stay as they are.
 
 use super::{Attackers, Options, StoryChoice};
 use crate::client::Habit;

@@ -1,9 +1,7 @@
 //! The part of a plan in which the cluster switches its version and changes its members.
-//!
-//! It is drawn from a generator of its own, so that the seeds without changes stay as they are.
 
 use super::short::Length;
-use super::{Attackers, Options, StoryChoice, coordination};
+use super::{Attackers, Feature, Options, StoryChoice};
 use crate::adversary::{self, Make};
 use crate::application::Agenda;
 use crate::client::Habit;
@@ -16,9 +14,6 @@ use conclave_consensus::common::quorum::Faults;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::common::version::{ClusterVersion, LeftBehind};
 
-/// Seeds of a thousand whose members change, among those that may.
-const PERMILLE: u64 = 350;
-
 /// Seeds of a thousand with changes in which every replica of the genesis is replaced.
 const RENEWALS_PERMILLE: u64 = 120;
 
@@ -28,38 +23,14 @@ const TWO_STEPS_PERMILLE: u64 = 350;
 /// Seeds of a thousand with changes that have each attack on bundles.
 const FORGERS_PERMILLE: u64 = 120;
 
-/// Seeds of a thousand with changes in which a prefix is sealed.
-const SEALS_PERMILLE: u64 = 200;
+/// The choices for [`MemberPlan::disturbed`].
+const DISTURBED_PERMILLE: [u64; 3] = [0, 300, 800];
 
 /// Spare replicas of a story about members.
 const STORY_SPARES: u16 = 3;
 
 /// The lowest checkpoint interval with which governance accepts a change.
-const INTERVAL_MIN: u64 = 8;
-
-/// Whether the members of a cluster change.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
-pub enum Changes {
-    /// The seed decides; about a third of the runs have changes
-    #[default]
-    Random,
-    /// In every run
-    Always,
-    /// In no run; the cluster stays at version 1 unless its clients are to coordinate
-    Never,
-}
-
-impl Changes {
-    /// The command-line arguments that ask for this.
-    #[must_use]
-    pub fn arguments(self) -> &'static str {
-        match self {
-            Self::Random => "",
-            Self::Always => " --changes always",
-            Self::Never => " --changes never",
-        }
-    }
-}
+pub(super) const INTERVAL_MIN: u64 = 8;
 
 /// The consent of one operator of the genesis.
 #[derive(Clone, Debug)]
@@ -97,63 +68,58 @@ pub struct MemberPlan {
 }
 
 impl MemberPlan {
-    /// Draws the changes of a seed, if it has any. `is_plain` says whether the seed has neither real signatures nor a
-    /// story that needs fixed members.
-    pub(super) fn draw(seed: u64, n: u16, is_plain: bool, options: &Options) -> Option<Self> {
-        let mut random = Random::new(seed ^ u64::from_le_bytes(*b"members."));
+    /// Draws the changes of a seed, if its cluster switches its version.
+    pub(super) fn draw(seed: u64, n: u16, options: &Options) -> Option<Self> {
+        let random = Random::new(seed ^ u64::from_le_bytes(*b"members."));
         let is_told =
             matches!(options.story, StoryChoice::Story(name) if story::changes_members(name));
-        let is_drawn = random.chance(PERMILLE) && is_plain && !options.hasty;
-        let needs = matches!(&options.attackers, Attackers::Named(name)
-            if [adversary::of_members(), adversary::of_bundles()].concat().iter().any(|attack| attack.name == name));
-        let changes = match options.changes {
-            Changes::Random => is_drawn || needs || options.wish.is_some(),
-            Changes::Always => true,
-            Changes::Never => false,
+        let mut plan = if is_told {
+            Self::unchanging(random, n, STORY_SPARES)
+        } else if options.has(Feature::Changes) {
+            Self::of(random, n, options).in_two_steps(seed, n)
+        } else {
+            options.switches().then(|| Self::unchanging(random, n, 1))?
         };
-        // Coordination and applications need the switch of versions, and no change of members.
-        let switches = coordination::is_asked(options) || options.application.is_some();
-        if is_told || (!changes && switches) {
-            let spares = if is_told { STORY_SPARES } else { 1 };
-            return Some(Self {
-                upgrades: new_cluster(n),
-                later_upgrades: Vec::new(),
-                version_before_newest: ClusterVersion::GOVERNED,
-                wishes: Vec::new(),
-                agenda: Agenda::default(),
-                together: usize::MAX,
-                spares: vec![Vec::new(); spares.into()],
-                stale_files: false,
-                disturbed: 0,
-                random,
-            });
+        if options.seals {
+            plan.wishes.insert(0, (0, Wish::Seal));
+            plan.disturbed = *plan.random.pick(&DISTURBED_PERMILLE);
         }
-        changes
-            .then(|| Self::of(random, n, options).in_two_steps(seed, n).with_seals(seed, options))
+        Some(plan)
     }
 
-    /// Now and then lets an owner seal a prefix while the members change, unless the hunt has another aim.
-    fn with_seals(mut self, seed: u64, options: &Options) -> Self {
-        let is_aimed = options.changes != Changes::Random
-            || options.wish.is_some()
-            || options.attackers != Attackers::Random;
-        if !is_aimed && Random::new(seed ^ u64::from_le_bytes(*b"sealing.")).chance(SEALS_PERMILLE)
-        {
-            self.wishes.insert(0, (0, Wish::Seal));
+    /// A new cluster whose operators want no change.
+    fn unchanging(random: Random, n: u16, spares: u16) -> Self {
+        Self {
+            upgrades: new_cluster(n),
+            later_upgrades: Vec::new(),
+            version_before_newest: ClusterVersion::GOVERNED,
+            wishes: Vec::new(),
+            agenda: Agenda::default(),
+            together: usize::MAX,
+            spares: vec![Vec::new(); spares.into()],
+            stale_files: false,
+            disturbed: 0,
+            random,
         }
-        self
     }
 
     /// Now and then lets the cluster run at version 2, and switch again while its members change.
     fn in_two_steps(mut self, seed: u64, n: u16) -> Self {
         let mut random = Random::new(seed ^ u64::from_le_bytes(*b"version3"));
-        if random.chance(TWO_STEPS_PERMILLE) {
+        // Only the blocks from before a switch can be anchored, and only after it.
+        let anchoring = self
+            .wishes
+            .iter()
+            .map(|(_, it)| *it)
+            .find(|it| *it == Wish::Abuse(Abuse::InventedPast));
+        if random.chance(TWO_STEPS_PERMILLE) || anchoring.is_some() {
             let until = self.wishes.last().map_or(0, |(at, _)| *at) + 1_000_000;
             let leaves_behind =
                 random.pick(&[LeftBehind::Anybody, LeftBehind::Named(Vec::new())]).clone();
             let upgrade =
                 |_| Upgrade { at: random.between(1, until), leaves_behind: leaves_behind.clone() };
             self.later_upgrades = (0..usize::from(n) + self.spares.len()).map(upgrade).collect();
+            self.wishes.extend(anchoring.map(|wish| (until + 500_000, wish)));
         }
         self
     }
@@ -174,7 +140,7 @@ impl MemberPlan {
             together: *random.pick(&[1, 1, 2, 3]),
             spares: (0..spares).map(|_| attacks_of_joiner(&mut random, options)).collect(),
             stale_files: random.chance(400),
-            disturbed: *random.pick(&[0, 300, 800]),
+            disturbed: *random.pick(&DISTURBED_PERMILLE),
             random,
         }
     }
@@ -259,7 +225,7 @@ fn wishes(random: &mut Random, n: u16, first: Option<Wish>) -> Vec<(u64, Wish)> 
 
 fn wish(random: &mut Random) -> Wish {
     let whom = *random.pick(&[Whom::Anybody, Whom::Leader, Whom::Liar]);
-    match random.below(24) {
+    match random.below(25) {
         0..=3 => Wish::Add,
         4 => *random.pick(&[Wish::Observe, Wish::ObserveTwice]),
         5..=8 => Wish::Remove(whom),
@@ -270,6 +236,7 @@ fn wish(random: &mut Random) -> Wish {
         18 => *random.pick(&[Wish::DoubleTimeout, Wish::HalveTimeout, Wish::SmallRequests]),
         19..=20 => Wish::Clients,
         21 => Wish::NewOwner,
+        22 => Wish::Upkeep,
         _ => Wish::Abuse(*random.pick(Abuse::ALL)),
     }
 }
@@ -287,26 +254,4 @@ fn attacks_of_joiner(random: &mut Random, options: &Options) -> Vec<&'static str
     };
     let of_replicas = attacks.iter().filter(|attack| matches!(attack.make, Make::Replica(_)));
     of_replicas.map(|attack| attack.name).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::plan::Plan;
-
-    #[test]
-    fn a_third_of_the_seeds_change_their_members_and_the_others_keep_their_plans() {
-        let never = Options { changes: Changes::Never, ..Options::default() };
-        let mut changing = 0;
-        for seed in 0..300 {
-            let (drawn, fixed) = (Plan::new(seed, &Options::default()), Plan::new(seed, &never));
-            assert!(fixed.members.is_none());
-            if drawn.members.is_some() {
-                changing += 1;
-            } else {
-                assert_eq!((drawn.faults, drawn.traitors), (fixed.faults, fixed.traitors));
-            }
-        }
-        assert!((70..130).contains(&changing), "{changing}");
-    }
 }

@@ -1,13 +1,8 @@
 //! The part of a plan in which replicas prune their blocks, and others need those blocks.
-//!
-//! It is drawn from a generator of its own, so that the seeds without pruning stay as they are.
 
-use super::{Attackers, Fault, Options, Plan, StoryChoice};
+use super::{Fault, Plan};
 use crate::random::Random;
 use conclave_consensus::host::Retention;
-
-/// Seeds of a thousand that prune, among those whose cluster switches its version.
-const PERMILLE: u64 = 400;
 
 /// Replicas of a thousand that keep all blocks while the others prune.
 const ARCHIVES_PERMILLE: u64 = 100;
@@ -15,45 +10,11 @@ const ARCHIVES_PERMILLE: u64 = 100;
 /// Blocks between two checkpoints, the fewest that governance accepts. A snapshot is made of a checkpoint.
 const INTERVAL: u64 = 8;
 
-/// Whether replicas prune their blocks.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
-pub enum Pruning {
-    /// The seed decides; about one run in seven prunes
-    #[default]
-    Random,
-    /// In every run whose cluster switches its version
-    Always,
-    /// In no run
-    Never,
-}
-
-impl Pruning {
-    /// The command-line arguments that ask for this.
-    #[must_use]
-    pub fn arguments(self) -> &'static str {
-        match self {
-            Self::Random => "",
-            Self::Always => " --pruning always",
-            Self::Never => " --pruning never",
-        }
-    }
-}
-
-/// Lets the replicas of a plan prune, if its seed says so.
-pub(super) fn add(plan: &mut Plan, options: &Options) {
+/// Lets the replicas of a plan prune.
+pub(super) fn add(plan: &mut Plan) {
     let mut random = Random::new(plan.seed ^ u64::from_le_bytes(*b"pruning."));
-    // A run that was asked for with a certain attack, story or change is about that.
-    let is_plain = options.story == StoryChoice::Nothing
-        && options.wish.is_none()
-        && !matches!(options.attackers, Attackers::Named(_));
-    let prunes = match options.pruning {
-        Pruning::Random => random.chance(PERMILLE) && is_plain,
-        Pruning::Always => true,
-        Pruning::Never => false,
-    };
-    if !prunes || plan.members.is_none() {
-        return;
-    }
+    // The recorded seeds of fixed bugs depend on this.
+    random.draw();
     let keep_ms = *random.pick(&[0, 0, 100, 400]);
     for _ in 0..plan.speeds.len() {
         let snapshot_after_bytes = *random.pick(&[0, 0, 10_000]);

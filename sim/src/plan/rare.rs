@@ -1,9 +1,7 @@
 //! Faults that have an effect only if they come together: a few in a hundred seeds have such a combination beside the
 //! rest.
-//!
-//! They are drawn from a generator of their own, so that all other seeds stay as they were.
 
-use super::Fault;
+use super::{Fault, Plan};
 use crate::client::Habit;
 use crate::fabric::Votes;
 use crate::random::Random;
@@ -86,6 +84,27 @@ fn favour(
     at += timeout * random.between(8, 40) / 8;
     faults.push((at, Fault::Mend));
     *heal_at = (*heal_at).max(at + 1);
+}
+
+/// Lets faults follow starts, and makes sure that some replica has to start again.
+pub(super) fn bursts(plan: &mut Plan) {
+    let mut random = Random::new(plan.seed ^ u64::from_le_bytes(*b"bursts.."));
+    for _ in 0..random.between(1, 3) {
+        let id = random.below(plan.n.into()) as u16;
+        plan.faults.push((random.below(plan.heal_at), interruption(id, &mut random)));
+    }
+    plan.faults.sort_by_key(|(at, _)| *at);
+    plan.bursts = Some(random);
+}
+
+/// A brief crash or stop of this replica.
+pub(crate) fn interruption(id: u16, random: &mut Random) -> Fault {
+    let down = *random.pick(&[1_000, 1_000, 20_000]);
+    match random.below(5) {
+        0 | 1 => Fault::Stop { id, down },
+        2 | 3 => Fault::Crash { id, boundary: None, down },
+        _ => Fault::Crash { id, boundary: Some(random.below(12)), down },
+    }
 }
 
 /// Makes disks take longer than the timeouts, to the end of the run. Returns the timeout, milliseconds.

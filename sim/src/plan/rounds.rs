@@ -1,6 +1,4 @@
 //! The differences in plans for Tendermint, which has rounds in place of views.
-//!
-//! They are drawn from a generator of their own, so that the other plans stay as they are.
 
 use super::{Attackers, Options, Plan};
 use crate::adversary::{self, ON_VIEWS};

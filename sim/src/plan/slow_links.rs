@@ -4,18 +4,12 @@
 //! last client makes small requests throughout. The others send a burst of large ones that they do not wait for, or one
 //! that they do wait for.
 
-use super::coordination::Coordination;
-use super::members::Changes;
-use super::pruning::Pruning;
 use super::short::Length;
-use super::{Attackers, Fault, Options, Plan, StoryChoice};
+use super::{Attackers, Fault, Options, Plan};
 use crate::client::{Habit, Load};
 use crate::random::Random;
 use conclave_config::Protocol;
 use conclave_consensus::common::membership::Limits;
-
-/// In a mixed hunt, one seed in this many has slow links.
-const EVERY: u64 = 20;
 
 /// The liars of such a seed, if it has one.
 const LIARS: [&str; 4] = ["dripper", "withholder", "large-forwarder", "silent-primary"];
@@ -28,30 +22,6 @@ const PROGRAMS: usize = 8;
 
 /// The length of an outage, microseconds.
 const OUTAGE: u64 = 20_000_000;
-
-/// Whether hosts have little bandwidth.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
-pub enum SlowLinks {
-    /// In one seed of twenty, unless other options aim the hunt
-    #[default]
-    Random,
-    /// In every run
-    Always,
-    /// In no run
-    Never,
-}
-
-impl SlowLinks {
-    /// The command-line arguments that ask for this.
-    #[must_use]
-    pub fn arguments(self) -> &'static str {
-        match self {
-            Self::Random => "",
-            Self::Always => " --slow-links always",
-            Self::Never => " --slow-links never",
-        }
-    }
-}
 
 /// The links and values of a run.
 #[derive(Clone, Copy, Debug)]
@@ -70,29 +40,8 @@ impl Bandwidth {
     }
 }
 
-impl Options {
-    /// Whether these options ask for something that a run with slow links does not have.
-    pub(super) fn excludes_slow_links(&self) -> bool {
-        self.story != StoryChoice::Nothing
-            || self.hasty
-            || self.wish.is_some()
-            || self.application.is_some()
-            || self.changes == Changes::Always
-            || self.pruning == Pruning::Always
-            || self.coordination == Coordination::Always
-    }
-}
-
-/// The options of a seed, if it has slow links.
-pub(super) fn aim(seed: u64, given: &Options) -> Option<Options> {
-    let is_drawn = given.slow_links == SlowLinks::Random
-        && given.length == Length::Mixed
-        && seed % EVERY == EVERY / 2
-        && !given.excludes_slow_links()
-        && !matches!(given.attackers, Attackers::Named(_));
-    if !is_drawn && given.slow_links != SlowLinks::Always {
-        return None;
-    }
+/// The options of a seed with slow links.
+pub(super) fn aim(seed: u64, given: &Options) -> Options {
     let mut random = Random::new(seed ^ u64::from_le_bytes(*b"aim slow"));
     let (is_raft, liar) = (given.protocol == Protocol::Raft, *random.pick(&LIARS));
     let attackers = match &given.attackers {
@@ -100,16 +49,13 @@ pub(super) fn aim(seed: u64, given: &Options) -> Option<Options> {
         Attackers::Random => Attackers::None,
         other => other.clone(),
     };
-    Some(Options {
+    Options {
         attackers,
         replicas: given.replicas.or(Some(if is_raft { 3 } else { 4 })),
         calm: given.calm || random.chance(600),
-        changes: Changes::Never,
-        pruning: Pruning::Never,
-        coordination: Coordination::Never,
         length: Length::Short,
         ..given.clone()
-    })
+    }
 }
 
 /// Gives a short plan its slow links, its large values and the time for both.

@@ -1,10 +1,6 @@
 //! The plans in which clients or members are unequal, and nothing else is wrong. Their limits and times are those of real clusters.
 
-use super::coordination::Coordination;
-use super::members::Changes;
-use super::pruning::Pruning;
 use super::short::Length;
-use super::slow_links::SlowLinks;
 use super::{Attackers, Fault, Options, Plan};
 use crate::client::{Habit, Load};
 use crate::fabric::Conditions;
@@ -12,9 +8,6 @@ use crate::random::Random;
 use clap::ValueEnum;
 use conclave_config::Protocol;
 use conclave_consensus::common::membership::Limits;
-
-/// In a mixed hunt, one seed in this many is such a run.
-const EVERY: u64 = 80;
 
 pub(crate) const SECOND: u64 = 1_000_000;
 
@@ -60,36 +53,14 @@ impl Unequal {
         protocol != Protocol::Raft
             || !matches!(self, Self::SlowPeer | Self::Drip | Self::Junk | Self::Needed)
     }
-
-    /// The command-line arguments that ask for this.
-    #[must_use]
-    pub fn arguments(choice: Option<Self>) -> String {
-        let value = choice.and_then(|it| it.to_possible_value());
-        value.map_or(String::new(), |it| format!(" --unequal {}", it.get_name()))
-    }
 }
 
-/// The plan of a seed, if it is such a run.
-pub(super) fn draw(seed: u64, given: &Options) -> Option<Plan> {
-    let is_drawn = seed % EVERY == 5
-        && given.length == Length::Mixed
-        && given.slow_links == SlowLinks::Random
-        && !(given.excludes_slow_links()
-            || given.calm
-            || given.independent
-            || given.replicas.is_some())
-        && !matches!(given.attackers, Attackers::Named(_));
-    let all = Vec::from_iter(
-        Unequal::value_variants().iter().copied().filter(|it| it.occurs_with(given.protocol)),
-    );
-    let unequal = given.unequal.or(is_drawn.then(|| all[(seed / EVERY) as usize % all.len()]))?;
+/// The plan of a seed in this situation.
+pub(super) fn draw(seed: u64, unequal: Unequal, given: &Options) -> Plan {
     let options = Options {
         attackers: Attackers::None,
         replicas: Some(if given.protocol == Protocol::Raft { 3 } else { 4 }),
         calm: true,
-        changes: Changes::Never,
-        pruning: Pruning::Never,
-        coordination: Coordination::Never,
         length: Length::Short,
         ..given.clone()
     };
@@ -99,7 +70,7 @@ pub(super) fn draw(seed: u64, given: &Options) -> Option<Plan> {
     plan.faults.clear();
     plan.speeds.iter_mut().for_each(|speed| (speed.checkpoint, speed.sync) = (0, (100, 1_000)));
     add_load(&mut plan, unequal, &mut Random::new(seed ^ u64::from_le_bytes(*b"unequal ")));
-    Some(plan)
+    plan
 }
 
 fn add_load(plan: &mut Plan, unequal: Unequal, random: &mut Random) {

@@ -21,7 +21,6 @@ use super::client::{Habit, Load};
 use super::engine::Simulated;
 use super::fabric::Conditions;
 use super::node::Speed;
-use super::plan::members::Changes;
 use super::plan::{Attackers, Fault, Options, Plan};
 use super::story::Story;
 use super::world::World;
@@ -112,7 +111,7 @@ fn plan(scenario: &Scenario, seed: u64) -> Plan {
         replicas: Some(4),
         attackers: Attackers::None,
         calm: true,
-        changes: Changes::Never,
+        plain: true,
         ..Options::default()
     };
     let mut plan = Plan::new(seed, &options);

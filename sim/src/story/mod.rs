@@ -21,7 +21,7 @@ mod voters;
 
 use super::engine::Simulated;
 use super::node::Node;
-use super::plan::Fault;
+use super::plan::{Fault, Feature};
 use super::random::Random;
 use conclave_config::Protocol;
 use conclave_consensus::agreement::pbft::Pbft;
@@ -153,6 +153,15 @@ pub fn named(name: &str) -> Option<StoryEntry> {
 #[must_use]
 pub fn changes_members(name: &str) -> bool {
     OF_MEMBERS.iter().any(|tale| tale.name == name) || is_of_relatives(name)
+}
+
+/// Whether the story of this name can be told beside this feature.
+pub(crate) fn allows(name: &str, feature: Feature) -> bool {
+    if name == split_ledgers::TALE.name {
+        // It has more than f faulty replicas already, and rebuilds their ledgers from the first block.
+        return matches!(feature, Feature::Faults | Feature::Bursts | Feature::Story);
+    }
+    feature != Feature::Changes || !changes_members(name)
 }
 
 /// Whether the story of this name is about Raft's relatives, and not about Raft.

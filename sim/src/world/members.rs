@@ -2,7 +2,6 @@
 //! the members files that operators load for replicas and clients that are locked out.
 
 use super::World;
-use crate::application;
 use crate::client::Client;
 use crate::engine::Simulated;
 use crate::fabric::Event;
@@ -104,6 +103,7 @@ impl<E: Simulated> World<E> {
             }
         }
         self.help();
+        self.update_own_replicas();
         self.reconnect();
         self.disturb();
         self.use_application();
@@ -126,8 +126,24 @@ impl<E: Simulated> World<E> {
             run.damage(&self.nodes);
         }
         if run.model.take_news() {
-            self.ask_for(application::REQUESTS);
+            let more = run.requests;
+            self.ask_for(more);
             self.content_at = None;
+        }
+    }
+
+    /// Gives clients the next key of their own replica, or another replica if theirs has lost its vote.
+    fn update_own_replicas(&mut self) {
+        for client in &mut self.clients {
+            let Some(own) = client.own_replica() else { continue };
+            let mut choices = [&self.nodes[usize::from(own)]].into_iter().chain(&self.nodes);
+            let chronicle = &self.fabric.chronicle;
+            if let Some(Node { id, home, .. }) =
+                choices.find(|it| it.traitor.is_none() && chronicle.is_voter(it.id))
+            {
+                let keys = home.next_keys.iter().chain([&home.key]).map(|it| it.public());
+                client.trust(&mut self.fabric, &mut self.history, *id, keys);
+            }
         }
     }
 

@@ -114,6 +114,7 @@ pub struct World<E: Simulated = Pbft> {
     /// The operations of correct clients.
     pub history: History,
     faults: Vec<Option<Fault>>,
+    bursts: Option<Random>,
     story: Option<Box<dyn Story<E>>>,
     /// When the story ends at the latest, microseconds.
     told_by: u64,
@@ -196,7 +197,7 @@ impl<E: Simulated> World<E> {
             (0..n).map(|id| Node::new(id, speeds[usize::from(id)], tick)).collect();
         for (node, (skew, pace)) in nodes.iter_mut().zip(skews.iter().zip(paces)) {
             (node.skew_ms, node.pace) = (*skew, pace);
-            node.home.is_independent = plan.independent;
+            node.home.is_independent = plan.independent.contains(&node.id);
         }
         for (node, retention) in nodes.iter_mut().zip(&plan.retentions) {
             node.retention = *retention;
@@ -240,6 +241,7 @@ impl<E: Simulated> World<E> {
             sealing: None,
             history: History::default(),
             faults,
+            bursts: None,
             story,
             told_by,
             told_whole: false,
@@ -271,6 +273,7 @@ impl<E: Simulated> World<E> {
         for id in 0..n {
             world.start(id);
         }
+        world.bursts = plan.bursts;
         world
     }
 
@@ -398,8 +401,9 @@ impl<E: Simulated> World<E> {
                 self.fabric.send_peer(from, to, bulk, &bytes);
             }
             Event::Fault { index } => {
-                // The faults that follow a change may be due after the others have ended.
-                let is_late = self.changing.is_some() && self.healed_at.is_some();
+                // The faults that follow a change or a start may be due after the others have ended.
+                let is_late =
+                    (self.changing.is_some() || self.bursts.is_some()) && self.healed_at.is_some();
                 if let Some(mut fault) = self.faults[index].take().filter(|_| !is_late) {
                     self.aim(&mut fault);
                     self.strike(fault);
@@ -519,6 +523,7 @@ impl<E: Simulated> World<E> {
         let now = self.fabric.now;
         self.fabric.trace.line(now, format_args!("r{id} is up"));
         self.reap(id);
+        self.interrupt_start(id);
     }
 
     fn peer_frame(&mut self, from: u16, to: u16, bulk: bool, bytes: &[u8]) {

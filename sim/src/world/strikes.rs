@@ -5,7 +5,7 @@ use crate::check::{DISPUTES, Fact};
 use crate::engine::Simulated;
 use crate::fabric::Event;
 use crate::node::{Node, Speed};
-use crate::plan::Fault;
+use crate::plan::{Fault, rare};
 use conclave_consensus::agreement::engine::EngineStatus;
 use conclave_consensus::execution::executor::RebuildError;
 
@@ -89,6 +89,17 @@ impl<E: Simulated> World<E> {
             | Fault::Rebuild { .. }
             | Fault::Copy { .. }
             | Fault::Restore { .. } => self.strike_disk(fault),
+        }
+    }
+
+    /// In a run with bursts, often ends a process before it has written or heard much.
+    pub(super) fn interrupt_start(&mut self, id: u16) {
+        if let Some(random) = &mut self.bursts
+            && random.chance(600)
+        {
+            let latest = *random.pick(&[0, 2_000, 30_000]);
+            let fault = (random.below(latest), rare::interruption(id, random));
+            self.strike_later([fault]);
         }
     }
 
@@ -214,6 +225,9 @@ impl<E: Simulated> World<E> {
                 self.nodes[usize::from(id)].restore_snapshot(&mut self.fabric, is_asked);
                 self.forget(id);
             }
+            // An independent replica installs no state, so only its operator could repair it.
+            Fault::FlipBit { id, .. } | Fault::Miscompute { id }
+                if self.nodes[usize::from(id)].home.is_independent => {}
             Fault::FlipBit { id, choice }
                 if self.may_lose(id) && self.nodes[usize::from(id)].flip(choice) =>
             {

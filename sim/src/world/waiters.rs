@@ -82,13 +82,13 @@ impl<E: Simulated> World<E> {
 mod tests {
     use super::*;
     use crate::operators::Wish;
-    use crate::plan::members::Changes;
-    use crate::plan::{Attackers, Options, Plan};
+    use crate::plan::{Attackers, Options, Plan, Switch};
 
     #[test]
     fn a_report_of_liveness_names_the_clients_operators_and_replicas_that_wait() {
-        let (changes, attackers, wish) = (Changes::Always, Attackers::None, Some(Wish::Add));
-        let options = Options { changes, attackers, wish, calm: true, ..Options::default() };
+        let (changes, attackers, wish) = (Switch::Always, Attackers::None, Some(Wish::Add));
+        let options =
+            Options { changes, attackers, wish, calm: true, plain: true, ..Options::default() };
         let mut world: World = World::new(Plan::new(1, &options));
         world.crash(1);
         world.report_waiters("liveness", "the run does not end");

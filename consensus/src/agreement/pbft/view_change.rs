@@ -76,7 +76,9 @@ impl Pbft {
             return self.core.reject(from, Reject::EpochPast(change.epoch));
         }
         let at_base = change.stable == self.core.base;
-        if change.stable < self.core.base || at_base != change.certificate.is_none() {
+        let is_proven =
+            at_base == change.certificate.is_none() || mistake!("view-change-without-certificate");
+        if change.stable < self.core.base || !is_proven {
             return self.core.reject(from, Reject::Protocol("VIEW-CHANGE without proof of h"));
         }
         if let Some(reason) = self.rollback_in_certificates(&change.prepared) {

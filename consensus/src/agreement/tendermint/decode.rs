@@ -172,7 +172,8 @@ impl Checker<'_> {
         let statement = vote.statement;
         let named = polka.as_ref().map(|polka| polka.statement);
         let expected = Some(statement).filter(|it| !it.is_nil());
-        require(named == expected, "a precommit without its polka")?;
+        let fits = named == expected || (named.is_none() && mistake!("precommit-without-polka"));
+        require(fits, "a precommit without its polka")?;
         let counts = !statement.is_nil() || !self.is_of_earlier_round(&statement);
         self.vote(vote, PRECOMMIT, counts, "PRECOMMIT")?;
         polka.take_if(|_| !self.needs_polka(&statement));

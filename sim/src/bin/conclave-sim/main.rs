@@ -11,13 +11,9 @@ use conclave_sim::hunt::mutants::{self, Part, Searched};
 use conclave_sim::hunt::{self, Found, Hunt, Until};
 use conclave_sim::mistakes::{self, Mistake};
 use conclave_sim::operators::Wish;
-use conclave_sim::plan::coordination::Coordination;
-use conclave_sim::plan::members::Changes;
-use conclave_sim::plan::pruning::Pruning;
 use conclave_sim::plan::short::Length;
-use conclave_sim::plan::slow_links::SlowLinks;
 use conclave_sim::plan::unequal::Unequal;
-use conclave_sim::plan::{Attackers, Options, Plan, StoryChoice, protocol_arguments};
+use conclave_sim::plan::{Attackers, Options, Plan, StoryChoice, Switch, protocol_arguments};
 use conclave_sim::run;
 use conclave_sim::scenario;
 use conclave_sim::twins::choice::{Scenario, Space};
@@ -28,7 +24,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 /// The options that a run with colluders or unequal parties would ignore.
-const OF_USUAL_RUNS: [&str; 13] = [
+const OF_USUAL_RUNS: [&str; 16] = [
     "replicas",
     "attack",
     "calm",
@@ -42,6 +38,9 @@ const OF_USUAL_RUNS: [&str; 13] = [
     "slow_links",
     "length",
     "independent",
+    "seals",
+    "bursts",
+    "plain",
 ];
 
 /// With the system's allocator a quarter of a simulation's time goes into short-lived allocations.
@@ -193,28 +192,37 @@ struct Setting {
     story: Option<StoryChoice>,
     /// Whether the cluster switches its version and changes its members, clients and limits
     #[arg(long, value_enum, default_value_t)]
-    changes: Changes,
+    changes: Switch,
     /// The change that the operators of every seed try first, such as `rotate` or `two-observers`
     #[arg(long, value_name = "NAME", value_parser = Wish::named)]
     wish: Option<Wish>,
     /// Whether replicas prune their blocks
     #[arg(long, value_enum, default_value_t)]
-    pruning: Pruning,
+    pruning: Switch,
     /// Whether clients use calls, reads at a revision, watches, leases and locks
     #[arg(long, value_enum, default_value_t)]
-    coordination: Coordination,
+    coordination: Switch,
     /// Deploy and call this application: `bank`, or `probe` or `module`, which try the rules of execution and of modules
-    #[arg(long, value_name = "NAME", value_parser = Workload::named, conflicts_with = "coordination")]
+    #[arg(long, value_name = "NAME", value_parser = Workload::named)]
     application: Option<Workload>,
     /// Whether hosts have 1 to 10 Mbit/s, and clients write values of up to 1 MiB
     #[arg(long, value_enum, default_value_t)]
-    slow_links: SlowLinks,
+    slow_links: Switch,
     /// Whether runs are a cluster's whole life, or go straight to one hard situation
     #[arg(long, value_enum, default_value = "mixed")]
     length: Length,
-    /// Make all replicas independent, and let each client demand the word of one
+    /// Make replicas independent, and let clients demand the word of one
     #[arg(long)]
     independent: bool,
+    /// Let an owner seal a prefix
+    #[arg(long)]
+    seals: bool,
+    /// Let crashes and stops follow starts at once
+    #[arg(long)]
+    bursts: bool,
+    /// Do not let the seed add features to those that are asked for
+    #[arg(long)]
+    plain: bool,
     /// Let 2 or 3 of four replicas collude against an independent one and its clients, in place of all other faults
     #[arg(
         long,
@@ -255,39 +263,11 @@ impl Setting {
             unequal: self.unequal,
             length: self.length,
             independent: self.independent,
+            seals: self.seals,
+            bursts: self.bursts,
+            plain: self.plain,
             colluders: self.colluders,
         }
-    }
-
-    /// Returns the command-line arguments that give these settings again.
-    fn shown(&self) -> String {
-        let replicas = self.replicas.map_or(String::new(), |n| format!(" --replicas {n}"));
-        let calm = if self.calm { " --calm" } else { "" };
-        let attack = match &self.attack {
-            Attackers::Random => String::new(),
-            Attackers::None => " --attack none".to_owned(),
-            Attackers::Named(name) => format!(" --attack {name}"),
-        };
-        let hasty = if self.hasty { " --hasty" } else { "" };
-        let story = self.story.unwrap_or_default().arguments();
-        let mistake = self.mistake.map_or(String::new(), |it| format!(" --mistake {}", it.name));
-        let protocol = self.options().protocol_arguments();
-        if let Some(colluders) = self.colluders {
-            return format!("{protocol} --colluders {colluders}{mistake}");
-        }
-        let independent = if self.independent { " --independent" } else { "" };
-        let (changes, pruning) = (self.changes.arguments(), self.pruning.arguments());
-        let wish =
-            self.wish.and_then(Wish::name).map_or(String::new(), |it| format!(" --wish {it}"));
-        let coordination = self.coordination.arguments();
-        let application =
-            self.application.as_ref().map_or(String::new(), |it| format!(" --application {it:?}"));
-        format!(
-            "{protocol}{replicas}{attack}{calm}{hasty}{story}{changes}{wish}{pruning}{coordination}{application}{independent}{}{}{}{mistake}",
-            Unequal::arguments(self.unequal),
-            self.slow_links.arguments(),
-            self.length.arguments()
-        )
     }
 }
 
@@ -481,6 +461,7 @@ fn show_plan(seed: u64, options: &Options) {
         plan.faults.len(),
         if plan.keyed { "keyed hashes" } else { "real signatures" },
     );
+    print_line!("features: {:?}", plan.features());
     if let Some((tale, _)) = &plan.story {
         print_line!("story: {}", tale.name);
     }
@@ -643,7 +624,7 @@ fn report(found: &Found, order: &Hunt, setting: &Setting) -> ExitCode {
     }
     for finding in &found.findings {
         print_line!("seed {}: {}", finding.seed, finding.violation);
-        print_line!("  conclave-sim run --seed {}{}", finding.seed, setting.shown());
+        print_line!("  conclave-sim run --seed {}{}", finding.seed, setting.options().arguments());
     }
     if found.findings.is_empty() {
         print_line!("no violations");

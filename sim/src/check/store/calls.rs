@@ -8,6 +8,7 @@ use conclave_consensus::execution::kv::call::{
     Target, TxnResult,
 };
 use conclave_consensus::execution::sessions::RequestPosition;
+use conclave_crypto::envelope::Envelope;
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
@@ -31,7 +32,7 @@ impl Model {
         let response = match call {
             Call::Barrier => Response::Barrier { compacted: self.compacted },
             Call::Op(op) => {
-                require(is_authorized(op, caller.prefix))?;
+                require(is_authorized(op, caller.prefix) && self.is_open_to(op))?;
                 let mut draft = self.draft(caller.position.height);
                 let result = run(&mut draft, op, caller.prefix)?;
                 let writes = draft.finish();
@@ -47,6 +48,23 @@ impl Model {
             Call::Lease(call) => Response::Lease(self.lease_call(call, caller)?),
         };
         Some(Reply { revision: self.revision, response })
+    }
+
+    /// Whether no branch reaches into an application, or puts a plain value under a seal.
+    fn is_open_to(&self, op: &Op) -> bool {
+        match op {
+            Op::Range(_) => true,
+            Op::Put(put) => {
+                let is_plain = put.value.as_ref().is_some_and(|it| Envelope::parse(it).is_none());
+                !(self.is_closed(&put.key)
+                    || is_plain && self.sealed.iter().any(|it| it.contains(&put.key)))
+            }
+            Op::Delete(delete) => {
+                !self.is_closed(&delete.keys.from)
+                    && !self.closed.iter().any(|it| delete.keys.contains(&it.from))
+            }
+            Op::Txn(txn) => txn.then.iter().chain(&txn.otherwise).all(|op| self.is_open_to(op)),
+        }
     }
 
     fn lease_call(&mut self, call: &LeaseCall, caller: &Caller<'_>) -> Option<LeaseResponse> {

@@ -13,10 +13,10 @@ use conclave_consensus::execution::leases::Vote;
 use conclave_crypto::reached;
 
 impl Reference {
-    /// Whether any lease exists.
+    /// Whether there is a lease that has to end within the run.
     #[must_use]
     pub fn has_leases(&self) -> bool {
-        !self.model.leases.is_empty()
+        self.model.leases.values().any(|lease| lease.ttl_s < 60)
     }
 
     /// The leases that exist.

@@ -4,6 +4,7 @@
 //! to equal the model's. Unlike the other checks it knows the time, and clients ask it what they still have to wait for.
 
 mod calls;
+mod governance;
 mod leases;
 mod model;
 mod reads;
@@ -20,10 +21,13 @@ use conclave_consensus::common::message::{Batch, BlockHeader, Change, SignedRequ
 use conclave_consensus::common::outcome::{Outcome, Refusal};
 use conclave_consensus::common::types::{Epoch, Sequence};
 use conclave_consensus::common::{tagged, wire};
+use conclave_consensus::execution::governance::Motion;
 use conclave_consensus::execution::kv::call::{
     Call, CallError, KeyRange, LeaseResponse, Reply, Response,
 };
-use conclave_consensus::execution::kv::{Answer, Operation, OperationResult, Transaction};
+use conclave_consensus::execution::kv::{
+    Answer, Compare, Operation, OperationResult, Relation, Target, Transaction, changes,
+};
 use conclave_consensus::execution::ledger::BlockResult;
 use conclave_consensus::execution::sessions::RequestPosition;
 use conclave_crypto::digest::Digest;
@@ -73,6 +77,8 @@ pub struct Reference {
     /// Whether a correct replica may lack changes above the compaction.
     has_gaps: bool,
     timers: timers::Timers,
+    /// The motions that were proposed and have not passed.
+    proposals: BTreeMap<Digest, Motion>,
 }
 
 impl Reference {
@@ -88,6 +94,7 @@ impl Reference {
             is_calm,
             has_gaps: prunes,
             timers: timers::Timers::default(),
+            proposals: BTreeMap::new(),
         }
     }
 
@@ -146,19 +153,23 @@ impl Reference {
         assert_eq!(height, self.height.next(), "the model misses a block");
         self.height = height;
         self.follow_voters(header.epoch, roles);
-        for (index, (request, result)) in (0..).zip(batch.requests.iter().zip(results)) {
-            let outcome = wire::decode(&result.outcome, wire::FRAME_BYTES_MAX);
+        for (index, (request, stored)) in (0..).zip(batch.requests.iter().zip(results)) {
+            let outcome = wire::decode(&stored.outcome, wire::FRAME_BYTES_MAX);
             let (Some(operations), Ok(Outcome::Executed(result))) = (request.operations(), outcome)
             else {
                 continue;
             };
             match tagged::split(operations) {
                 None => self.transaction(operations, &result)?,
+                Some(_) if !roles.epochs.is_governed(header.epoch) => {}
                 Some((tagged::CALL, _)) => {
                     self.call(request, &result, RequestPosition { height, index }, roles)?;
                 }
                 Some((tagged::LEASES, _)) => self.vote(request, &result, header, roles, now)?,
-                Some(_) => {}
+                Some(_) => {
+                    self.apply(changes(request, &stored.outcome))?;
+                    self.govern(request.digest(), operations, &result);
+                }
             }
         }
         let switches =
@@ -169,7 +180,8 @@ impl Reference {
         Ok(())
     }
 
-    /// Applies the branch that a transaction took, and judges its ranges. The check of linearizability judges the rest.
+    /// Applies the branch that a transaction took, and judges its ranges and its test whether a key exists.
+    /// The check of linearizability judges the rest.
     fn transaction(&mut self, operations: &[u8], result: &[u8]) -> Result<(), Broken> {
         let transaction = wire::decode::<Transaction>(operations, wire::FRAME_BYTES_MAX);
         let (Ok(transaction), Ok(Answer::Done { succeeded, results })) =
@@ -178,6 +190,12 @@ impl Reference {
             return Ok(());
         };
         let mut draft = self.model.draft(self.height);
+        if let Some(Compare { key, relation: Relation::Greater, target: Target::CreateRevision(0) }) =
+            transaction.compares.first()
+            && succeeded != draft.get(key).is_some()
+        {
+            return Err((RESULTS, format!("a compare in block {} differs", self.height)));
+        }
         let branch = if succeeded { transaction.then } else { transaction.otherwise };
         for step in branch.into_iter().zip(results) {
             match step {

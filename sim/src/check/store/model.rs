@@ -16,6 +16,9 @@ pub(super) struct Model {
     pub revision: Revision,
     pub compacted: Revision,
     pub leases: BTreeMap<LeaseId, Lease>,
+    /// The keys that belong to applications, and those that take only envelopes.
+    pub closed: Vec<KeyRange>,
+    pub sealed: Vec<KeyRange>,
     keys: Keys,
     /// The keys at the switch.
     first: Keys,
@@ -86,7 +89,13 @@ impl Model {
     /// Removes a lease, and its keys in one revision.
     pub(super) fn end(&mut self, lease: LeaseId) {
         self.leases.remove(&lease);
-        self.commit(self.keys_of(lease).into_iter().map(|key| (key, None)).collect());
+        let open = self.keys_of(lease).into_iter().filter(|key| !self.is_closed(key));
+        self.commit(open.map(|key| (key, None)).collect());
+    }
+
+    /// Whether only an application may change this key.
+    pub(super) fn is_closed(&self, key: &[u8]) -> bool {
+        self.closed.iter().any(|it| it.contains(key))
     }
 
     /// The keys of a lease, in order.

@@ -10,7 +10,7 @@ use conclave_consensus::execution::kv::call::{
     Bounds, Compare, Delete, KeyRange, LeaseId, Op, Put, PutLease, Range, Revision, SortBy, Target,
     Txn,
 };
-use conclave_consensus::execution::kv::{Operation, Relation, Transaction};
+use conclave_consensus::execution::kv::{self, Operation, Relation, Transaction};
 
 const KEYS: [&str; 6] = ["k/a", "k/b", "k/c", "k/d", "k/e", "w/a"];
 
@@ -60,8 +60,12 @@ impl Inventor {
             }
         };
         let (from, to) = (b"k/".to_vec(), Some(b"k0".to_vec().into()));
-        let then = (0..3).map(operation).chain([Operation::Range { from, to, limit: 0 }]).collect();
-        Transaction { then, ..Transaction::default() }
+        let then: Vec<_> =
+            (0..3).map(operation).chain([Operation::Range { from, to, limit: 0 }]).collect();
+        let targets = [kv::Target::CreateRevision(0), kv::Target::ModRevision(0)];
+        let exists =
+            |target| kv::Compare { key: KEYS[0].into(), relation: Relation::Greater, target };
+        Transaction { compares: targets.map(exists).into(), otherwise: then.clone(), then }
     }
 
     pub(super) fn query(&mut self) -> PageQuery {

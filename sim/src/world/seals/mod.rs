@@ -11,26 +11,33 @@ use crate::operators::sealer::{Attempt, PREFIX, Sealer, TAKEN};
 use crate::plan::Fault;
 use crate::random::Random;
 use conclave_consensus::execution::kv::Transaction;
+use conclave_consensus::execution::kv::call::{Call, LeaseId, Op, Put, PutLease, Txn};
+use conclave_crypto::envelope::Opening;
 use conclave_crypto::reached;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 
 /// The property that a process which starts after a change has succeeded never relies on an earlier list.
 pub(crate) const NOT_MISSED: &str = "no client misses a seal";
 
-/// The attempts that have to be denied, once the partner has its second key.
-const ABUSES: [Attempt; 5] = [
+/// The attempts that may follow the first. Whether one has to be denied depends on those before it.
+const ATTEMPTS: [Attempt; 9] = [
     Attempt::Add(1),
+    Attempt::Add(2),
+    Attempt::Add(3),
+    Attempt::Remove,
     Attempt::Stranger,
     Attempt::TakeOver,
     Attempt::Elsewhere("sealed/more/"),
     Attempt::Elsewhere(TAKEN),
+    // Clients that coordinate write there.
+    Attempt::Elsewhere("w/"),
 ];
 
 /// The state of such a run.
 pub(super) struct Sealing {
     sealer: Sealer,
-    /// The last one waits until the faults have ended.
-    attempts: VecDeque<Attempt>,
+    /// The attempts to come. The last one waits until the faults have ended.
+    attempts: u64,
     /// When the present step began, microseconds.
     since: u64,
     is_waiting: bool,
@@ -45,7 +52,7 @@ pub(super) struct Sealing {
 impl Sealing {
     /// The time in microseconds at which the owner began to wait, and the step that it awaits.
     pub(super) fn wait(&self) -> Option<(u64, String)> {
-        (self.is_waiting || !self.attempts.is_empty())
+        (self.is_waiting || self.attempts > 0)
             .then(|| (self.since, "a change of the seals to be announced".to_owned()))
     }
 }
@@ -111,18 +118,9 @@ impl<E: Simulated> World<E> {
             return;
         }
         changing.operators.want_seals = false;
-        // The models of the store and of the application know no seals.
-        let is_plain = self.fabric.reference.is_none() && self.fabric.application.is_none();
-        let Some(sealer) = sealer.filter(|_| is_plain && self.sealing.is_none()) else { return };
+        let Some(sealer) = sealer.filter(|_| self.sealing.is_none()) else { return };
         let mut random = changing.random.fork();
-        let attempts = [
-            Attempt::Add(1),
-            Attempt::Add(2),
-            *random.pick(&ABUSES),
-            *random.pick(&ABUSES),
-            Attempt::Remove,
-        ]
-        .into();
+        let attempts = random.between(3, 6);
         let (since, succeeded) = (self.fabric.now, Vec::new());
         self.sealing = Some(Sealing {
             sealer,
@@ -138,16 +136,16 @@ impl<E: Simulated> World<E> {
         self.clients[0].write(
             &mut self.fabric,
             &mut self.history,
-            &Transaction::put(format!("{TAKEN}k"), "plain"),
+            Transaction::put(format!("{TAKEN}k"), "plain").encode(),
         );
     }
 
     /// Sends the next attempt. Meanwhile a replica may hear nothing from the others, and still serve clients.
     fn attempt(&mut self, sealing: &mut Sealing) {
-        let (is_last, is_disturbed) =
-            (sealing.attempts.len() == 1, self.is_disturbed(&mut sealing.random));
-        let next =
-            if is_last && self.healed_at.is_none() { None } else { sealing.attempts.pop_front() };
+        let is_disturbed = self.is_disturbed(&mut sealing.random);
+        let is_due = sealing.attempts > u64::from(self.healed_at.is_none());
+        let next = is_due.then(|| self.choose_attempt(sealing));
+        sealing.attempts -= u64::from(is_due);
         (sealing.since, sealing.is_waiting) = (self.fabric.now, next.is_some());
         let (Some(attempt), Some(changing)) = (next, &mut self.changing) else { return };
         self.fabric.trace.line(self.fabric.now, format_args!("the owner tries {attempt:?}"));
@@ -159,6 +157,21 @@ impl<E: Simulated> World<E> {
             );
             let cuts = (0..self.fabric.n.into()).map(|from| (0, Fault::Cut { from, to }));
             self.strike_later(cuts.chain([(length, Fault::Mend)]));
+        }
+    }
+
+    fn choose_attempt(&self, sealing: &mut Sealing) -> Attempt {
+        let random = &mut sealing.random;
+        let model = self.fabric.application.as_ref().map(|it| &it.model);
+        if sealing.sealer.generations.is_empty() {
+            Attempt::Add(random.between(1, 2) as u32)
+        } else if let Some(model) = model.filter(|it| it.is_closed() && random.chance(500)) {
+            // Neither has keys, so only the application stands in the way.
+            Attempt::Elsewhere(
+                seals::OF_APPLICATION[random.index(1 + usize::from(model.has_events()))],
+            )
+        } else {
+            *random.pick(&ATTEMPTS)
         }
     }
 
@@ -189,13 +202,29 @@ impl<E: Simulated> World<E> {
             Err(what) => self.report(NAME, what),
             Ok(secret) => {
                 let key = format!("{PREFIX}k");
-                for transaction in [
-                    seals::with_two_branches(key.as_bytes(), &secret),
-                    Transaction::put(key, "plain"),
+                let envelope = secret.seal(key.as_bytes(), &Opening::new([4; 32], Vec::new()));
+                for operations in [
+                    seals::with_two_branches(key.as_bytes(), &secret).encode(),
+                    Transaction::put(key.clone(), "plain").encode(),
+                    Call::Op(any_put(&key, &envelope, &mut sealing.random)).encode(),
                 ] {
-                    self.clients[0].write(&mut self.fabric, &mut self.history, &transaction);
+                    self.clients[0].write(&mut self.fabric, &mut self.history, operations);
                 }
             }
         }
     }
+}
+
+/// A put of an envelope or a plain value, perhaps with a lease, or within transactions.
+fn any_put(key: &str, envelope: &[u8], random: &mut Random) -> Op {
+    let value = random.pick(&[Some(envelope), Some(b"plain"), None]).map(<[u8]>::to_vec);
+    let lease = *random.pick(&[PutLease::None, PutLease::Keep, PutLease::Attach(LeaseId(1))]);
+    let mut op = Put { key: key.into(), value, lease, previous: random.chance(500) }.into();
+    while random.chance(400) {
+        let mut branches = [vec![op], Vec::new()];
+        random.shuffle(&mut branches);
+        let [then, otherwise] = branches;
+        op = Txn { compares: Vec::new(), then, otherwise }.into();
+    }
+    op
 }

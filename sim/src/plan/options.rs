@@ -1,0 +1,199 @@
+//! The settings that the command line may fix.
+
+use super::short::Length;
+use super::unequal::Unequal;
+use super::{crashes, rounds};
+use crate::application::Workload;
+use crate::operators::Wish;
+use crate::random::Random;
+use crate::story::{self, StoryEntry};
+use clap::ValueEnum;
+use conclave_config::{Algorithm, Protocol};
+use conclave_consensus::agreement::raft::family::Relative;
+
+/// Whether runs have a feature.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+pub enum Switch {
+    /// The seed decides
+    #[default]
+    Random,
+    /// In every run
+    Always,
+    /// In no run
+    Never,
+}
+
+/// The attackers that take part.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Attackers {
+    /// The seed decides; about half of the runs have none.
+    #[default]
+    Random,
+    /// Nobody.
+    None,
+    /// Up to f replicas that play this attack, or one client.
+    Named(String),
+}
+
+/// The settings that the command line may fix. The seed decides all others.
+#[derive(Clone, Debug, Default)]
+pub struct Options {
+    /// The protocol by which the replicas agree.
+    pub protocol: Protocol,
+    /// The relative of Raft that they run, if that is their protocol.
+    pub relative: Option<Relative>,
+    /// The number of replicas.
+    pub replicas: Option<u16>,
+    /// The attackers.
+    pub attackers: Attackers,
+    /// A mistake that is planted in the product.
+    pub mistake: Option<&'static str>,
+    /// Whether there are no faults but the attackers'.
+    pub calm: bool,
+    /// Whether timeouts are shorter than what a disk takes, to the end of the run.
+    pub hasty: bool,
+    /// The faults that come together in every seed, beside its other faults.
+    pub story: StoryChoice,
+    /// Whether the cluster switches its version and changes its members.
+    pub changes: Switch,
+    /// The change that the operators of every seed try first.
+    pub wish: Option<Wish>,
+    /// Whether replicas prune their blocks.
+    pub pruning: Switch,
+    /// Whether clients use revisions, watches and leases.
+    pub coordination: Switch,
+    /// The application that is deployed and called.
+    pub application: Option<Workload>,
+    /// Whether hosts have little bandwidth.
+    pub slow_links: Switch,
+    /// The situation of a run with unequal clients or members.
+    pub unequal: Option<Unequal>,
+    /// Whether runs are long or short.
+    pub length: Length,
+    /// Whether every run has independent replicas, and clients that demand the word of one.
+    pub independent: bool,
+    /// Whether every run has a sealed prefix.
+    pub seals: bool,
+    /// Whether in every run starts are followed at once by crashes and stops.
+    pub bursts: bool,
+    /// Whether the seed adds no [`Feature`](super::Feature) to those that are asked for.
+    pub plain: bool,
+    /// How many of four replicas [collude](crate::world::collusion) against an independent one, in place of all other faults.
+    pub colluders: Option<u16>,
+}
+
+/// Faults that come together.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum StoryChoice {
+    /// The seed decides; most have none.
+    #[default]
+    Nothing,
+    /// Some of [`rare`](super::rare).
+    Rare,
+    /// The story of this name, see [`story`].
+    Story(&'static str),
+}
+
+impl StoryChoice {
+    /// Parses the value of `--story`; without one it is [`Self::Rare`].
+    ///
+    /// # Errors
+    /// If there is no story of this name; lists the names.
+    pub fn named(name: &str) -> Result<Self, String> {
+        if name.is_empty() {
+            return Ok(Self::Rare);
+        }
+        let names = || story::all().map(|tale| tale.name).collect::<Vec<_>>().join(", ");
+        let tale = story::named(name);
+        tale.map(|tale| Self::Story(tale.name)).ok_or_else(|| format!("there are {}", names()))
+    }
+}
+
+/// Returns the command-line arguments that ask for this protocol.
+#[must_use]
+pub fn protocol_arguments(protocol: Protocol) -> String {
+    if protocol == Protocol::default() { String::new() } else { format!(" --protocol {protocol}") }
+}
+
+impl Options {
+    /// The options that fix nothing but the algorithm.
+    #[must_use]
+    pub fn of(algorithm: Algorithm) -> Self {
+        Self { protocol: algorithm.engine(), relative: algorithm.relative(), ..Self::default() }
+    }
+
+    /// Returns the command-line arguments that ask for the protocol or its relative.
+    #[must_use]
+    pub fn protocol_arguments(&self) -> String {
+        let of_relative = |relative: Relative| format!(" --protocol {}", relative.name());
+        self.relative.map_or_else(|| protocol_arguments(self.protocol), of_relative)
+    }
+
+    /// Returns the command-line arguments that ask for these options, each after a space.
+    #[must_use]
+    pub fn arguments(&self) -> String {
+        let colluders = self.colluders.map(|count| format!("colluders {count}"));
+        let special = colluders.or(choice("unequal", self.unequal, None));
+        let mut all = special.map_or_else(|| self.usual_arguments(), |it| vec![it]);
+        all.extend(self.mistake.map(|name| format!("mistake {name}")));
+        all.iter().fold(self.protocol_arguments(), |text, it| text + " --" + it)
+    }
+
+    /// The arguments that a run with colluders or unequal parties would ignore.
+    fn usual_arguments(&self) -> Vec<String> {
+        let flag = |name: &str, is_set: bool| is_set.then(|| name.to_owned());
+        let switch = |name, value| choice(name, Some(value), Some(Switch::Random));
+        let all = [
+            self.replicas.map(|n| format!("replicas {n}")),
+            match &self.attackers {
+                Attackers::Random => None,
+                Attackers::None => Some("attack none".to_owned()),
+                Attackers::Named(name) => Some(format!("attack {name}")),
+            },
+            match self.story {
+                StoryChoice::Nothing => None,
+                StoryChoice::Rare => Some("story".to_owned()),
+                StoryChoice::Story(name) => Some(format!("story={name}")),
+            },
+            self.wish.and_then(Wish::name).map(|name| format!("wish {name}")),
+            self.application.as_ref().map(|it| format!("application {}", it.name())),
+            switch("changes", self.changes),
+            switch("pruning", self.pruning),
+            switch("coordination", self.coordination),
+            switch("slow-links", self.slow_links),
+            flag("calm", self.calm),
+            flag("hasty", self.hasty),
+            flag("bursts", self.bursts),
+            flag("seals", self.seals),
+            flag("independent", self.independent),
+            flag("plain", self.plain),
+            choice("length", Some(self.length), Some(Length::Mixed)),
+        ];
+        all.into_iter().flatten().collect()
+    }
+
+    /// Returns the story of this seed. A run without other faults has only one that was asked for.
+    pub(super) fn story_of(&self, seed: u64) -> Option<(StoryEntry, Random)> {
+        match self.story {
+            StoryChoice::Story(name) => story::of(seed, Some(name)),
+            StoryChoice::Nothing | StoryChoice::Rare if self.protocol == Protocol::Raft => {
+                crashes::story(seed).filter(|_| !self.calm)
+            }
+            StoryChoice::Nothing | StoryChoice::Rare if self.calm => None,
+            StoryChoice::Nothing | StoryChoice::Rare if self.protocol.rotates() => {
+                rounds::story(seed)
+            }
+            StoryChoice::Nothing | StoryChoice::Rare => story::of(seed, None),
+        }
+    }
+}
+
+/// The argument for a choice, unless that is the command line's default.
+fn choice<T: ValueEnum + PartialEq>(
+    flag: &str,
+    value: Option<T>,
+    default: Option<T>,
+) -> Option<String> {
+    let value = value.filter(|it| Some(it) != default.as_ref())?.to_possible_value()?;
+    Some(format!("{flag} {}", value.get_name()))
+}
