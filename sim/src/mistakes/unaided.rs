@@ -65,7 +65,7 @@ pub(super) const ALL: &[Mistake] = &[
         "raft-earlier-vote-counted",
         "a candidate counts a vote of an earlier term",
         &["log matching"],
-        &[RAFT],
+        &[Shape { length: Length::Short, ..super::ELECTIONS }],
     ),
     mistake(
         "owner-of-another-replica",
