@@ -185,8 +185,9 @@ impl<E: Simulated> World<E> {
         fabric.application = plan.application;
         plan.bandwidth.inspect(|it| fabric.limit_bandwidth(it.bytes_per_ms));
         fabric.backups = Backups::of(plan.seed, plan.story.is_none());
-        // No earlier release has Tendermint.
-        if plan.members.is_none() && slow.is_none() && !E::PROTOCOL.rotates() {
+        // The first releases have neither Tendermint nor independent replicas.
+        let needs_newest = E::PROTOCOL.rotates() || !plan.independent.is_empty();
+        if plan.members.is_none() && slow.is_none() && !needs_newest {
             fabric.mix_versions(plan.seed);
         }
         for (client, replica, by) in &plan.far {
