@@ -35,7 +35,7 @@ impl Intent {
 pub(super) struct Callers {
     /// How many more times each write may be executed.
     open: BTreeMap<Intent, u64>,
-    /// What a client may repeat by itself, such as reads and renewals.
+    /// The operations that a client may repeat by itself, such as reads and renewals.
     harmless: BTreeSet<Intent>,
     /// Blocks up to here were judged.
     judged: Sequence,

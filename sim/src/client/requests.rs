@@ -20,7 +20,7 @@ const GATHERS_PERMILLE: u64 = 700;
 pub(super) struct PendingRequest {
     /// Its records in the history.
     records: Vec<usize>,
-    /// What its caller has asked for.
+    /// The operations that its caller has asked for.
     intent: Intent,
     pub called: u64,
     pub is_large: bool,

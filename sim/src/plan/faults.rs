@@ -154,11 +154,11 @@ impl FaultPicker<'_> {
             let at = self.random.below(until);
             let kind = *self.random.pick(&kinds);
             let fault = self.one(kind);
-            let mends = matches!(
+            let is_of_links = matches!(
                 fault,
                 Fault::Cut { .. } | Fault::Partition { .. } | Fault::SlowLink { .. }
             );
-            if mends && self.random.chance(600) {
+            if is_of_links && self.random.chance(600) {
                 faults.push((at + self.random.between(10, 600) * 1000, Fault::Mend));
             }
             if matches!(fault, Fault::Copy { .. }) {

@@ -98,7 +98,7 @@ impl StoryChoice {
     /// Parses the value of `--story`; without one it is [`Self::Rare`].
     ///
     /// # Errors
-    /// If there is no story of this name; lists the names.
+    /// If no story has this name. The error lists the names.
     pub fn named(name: &str) -> Result<Self, String> {
         if name.is_empty() {
             return Ok(Self::Rare);

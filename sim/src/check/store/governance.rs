@@ -1,4 +1,4 @@
-//! What owners and applications do to the store. Their own checks judge whether they may.
+//! Applies the writes of owners and applications to the model. Their own checks judge whether these are allowed.
 
 use super::{Broken, RESULTS, Reference};
 use conclave_consensus::execution::governance::{Motion, Operation, Reply, extended};

@@ -8,7 +8,7 @@ use crate::{Running, wait};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
-/// What sets a member apart from the others.
+/// The way in which a member differs from the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
     Plain,

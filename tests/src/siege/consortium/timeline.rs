@@ -1,4 +1,4 @@
-//! When the operators did what, how long the organizations waited, and whether the one explains the other.
+//! Records the operators' steps and the organizations' waits, and checks that the steps explain the waits.
 
 use parking_lot::Mutex;
 use std::collections::BTreeMap;

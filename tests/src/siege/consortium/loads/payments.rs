@@ -14,7 +14,7 @@ const ACCOUNTS: &str = "bank/accounts/";
 const OPENING_BALANCE: u64 = 1_000_000_000;
 const AMOUNT: u64 = 7;
 
-/// Who pays through its gateway, from how many threads, and with what pause in milliseconds.
+/// The founders that pay through their gateways, each with its threads and its pause in milliseconds.
 const RATES: [(usize, usize, u64); 4] =
     [(HARBOR, 3, 150), (CARRIER, 1, 500), (CUSTOMS, 1, 2_000), (INSURER, 1, 8_000)];
 /// One in so many payments asks for a receipt, and another one is sent twice.

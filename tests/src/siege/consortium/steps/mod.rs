@@ -1,7 +1,7 @@
-//! What operators and owners do meanwhile. A new step is a function and an entry of [`STEPS`].
+//! The steps that operators and owners take under load. A new step is a function and an entry of [`STEPS`].
 //!
-//! Steps follow each other, as the manual demands: the next begins when all replicas are ready again. What a replica
-//! does in the background, such as fetching old blocks, goes on into the next steps.
+//! Steps follow each other, as the manual demands: the next begins when all replicas are ready again. A replica's
+//! background work, such as fetching old blocks, goes on into the next steps.
 
 mod clients;
 mod members;
