@@ -6,10 +6,16 @@
 //!
 //! Each sender chooses its own bounds, and which waits it measures.
 
+use conclave_crypto::mistake;
+
 /// The view-change timeout between hosts at this distance. A write takes two and a half round trips, so a timeout that is set for
 /// near hosts would take each one for a failure or an overload.
 pub(crate) fn timeout_at_distance_ms(timeout_ms: u64, round_trip_ms: u64) -> u64 {
-    timeout_ms.max(round_trip_ms.saturating_mul(4))
+    if mistake!("timeout-ignores-distance") {
+        timeout_ms
+    } else {
+        timeout_ms.max(round_trip_ms.saturating_mul(4))
+    }
 }
 
 /// The time that replies have lately taken at most; zero before the first one.

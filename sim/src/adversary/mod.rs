@@ -54,6 +54,7 @@ mod malformed;
 mod mutator;
 mod new_view_liar;
 mod notice_censor;
+mod one_reply_short;
 mod outsider;
 mod page_liar;
 mod polka_forger;
@@ -222,8 +223,13 @@ pub fn early() -> Vec<Attack> {
 /// Attacks for scenarios, negative controls and single mistakes; no seed draws them.
 #[must_use]
 pub fn controls() -> Vec<Attack> {
-    [fork::controls(), dying::controls(), raft_liars::controls(), vec![split_rejoiner::attack()]]
-        .concat()
+    [
+        fork::controls(),
+        dying::controls(),
+        raft_liars::controls(),
+        vec![split_rejoiner::attack(), one_reply_short::attack()],
+    ]
+    .concat()
 }
 
 /// The attack or control of this name.

@@ -311,6 +311,8 @@ pub struct Fabric {
     pub large_frames: u64,
     /// The liars that send a frame which never ends, each with its bytes in a millisecond.
     pub junk: BTreeMap<u16, u64>,
+    /// The round-trip time that connections between replicas report.
+    pub round_trip_ms: u64,
     /// Copies of frames between replicas, if a story delivers them again.
     pub old_frames: OldFrames,
     /// The snapshots that operators have saved.
@@ -369,6 +371,7 @@ impl Fabric {
             large_bytes: 0,
             large_frames: 0,
             junk: BTreeMap::new(),
+            round_trip_ms: 0,
             old_frames: OldFrames::default(),
             trace: Trace::default(),
             checks,

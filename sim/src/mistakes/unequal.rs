@@ -2,9 +2,11 @@
 
 use super::{Mistake, SEED, Shape, mistake};
 use crate::plan::unequal::Unequal::{
-    self, Calls, Clients, Drip, Junk, Needed, Pauses, SlowMember, SlowPeer,
+    self, Calls, Clients, Drip, Far, Junk, Needed, OneReplyShort, Pauses, SlowMember, SlowPeer,
 };
-use crate::world::unequal::{RETURNS_QUICKLY, SHARES_OVERLOAD, TIMEOUTS_RECOVER, USES_CAPACITY};
+use crate::world::unequal::{
+    KEEPS_LEADER, RETURNS_QUICKLY, SHARES_OVERLOAD, TIMEOUTS_RECOVER, USES_CAPACITY,
+};
 use conclave_config::Protocol;
 
 const fn of(unequal: Unequal) -> Shape {
@@ -41,6 +43,18 @@ pub(super) const ALL: &[Mistake] = &[
         "batches leave by the clock although the ledger is behind",
         &[SHARES_OVERLOAD, USES_CAPACITY],
         &[of(Calls)],
+    ),
+    mistake(
+        "timeout-ignores-distance",
+        "the timeout may be shorter than the messages of a write take",
+        &[KEEPS_LEADER],
+        &[of(Far)],
+    ),
+    mistake(
+        "suspected-primary-is-awaited",
+        "a backup waits for the primary's bytes although a peer suspects the primary",
+        &[USES_CAPACITY],
+        &[of(OneReplyShort)],
     ),
     mistake(
         "fetch-ignores-arriving-bytes",

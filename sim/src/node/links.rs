@@ -15,6 +15,7 @@ pub(crate) struct PeerLinks(Vec<PeerLink>);
 struct PeerLink {
     in_flight: InFlight,
     arriving_bytes: u64,
+    round_trip_ms: u64,
     /// When the last keep-alive came, in microseconds; `None` without a connection.
     heard_at: Option<u64>,
 }
@@ -34,6 +35,7 @@ impl PeerLinks {
         for (peer, link) in (0..).zip(&mut self.0) {
             let heard_at = fabric.reach_each_other(id, peer).then_some(fabric.now);
             link.arriving_bytes = heard_at.map_or(0, |_| fabric.arriving_bytes(peer, id));
+            link.round_trip_ms = fabric.round_trip_ms;
             link.heard_at = heard_at.or(link.heard_at).filter(|at| fabric.now < at + idle);
         }
     }
@@ -46,6 +48,10 @@ impl Links for PeerLinks {
 
     fn arriving_bytes(&self, peer: ReplicaId) -> u64 {
         self.0.get(usize::from(peer.0)).map_or(0, |link| link.arriving_bytes)
+    }
+
+    fn round_trip_ms(&self, peer: ReplicaId) -> u64 {
+        self.0.get(usize::from(peer.0)).map_or(0, |link| link.round_trip_ms)
     }
 
     fn is_in_flight(&self, peer: ReplicaId, payload: &Payload) -> bool {

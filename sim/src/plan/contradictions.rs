@@ -20,7 +20,7 @@ impl Options {
             return Some("no replica of raft is independent".to_owned());
         }
         if self.unequal.is_some_and(|it| !it.occurs_with(protocol)) {
-            return Some("this situation of --unequal needs pbft or tendermint".to_owned());
+            return Some(format!("this situation of --unequal does not occur with {protocol}"));
         }
         let conflict = |one: Feature| self.features().find_map(|other| one.conflict(other));
         if let Some(why) = self.features().find_map(conflict) {

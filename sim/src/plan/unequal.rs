@@ -14,6 +14,9 @@ pub(crate) const SECOND: u64 = 1_000_000;
 /// The time from any host to any other where clients are unequal, microseconds.
 pub(crate) const DELAY: u64 = 25_000;
 
+/// The same where all hosts are far apart.
+pub(crate) const FAR_DELAY: u64 = 800_000;
+
 /// Until then execution is too slow for the busy client.
 pub(crate) const OVERLOAD_ENDS: u64 = 4 * SECOND;
 
@@ -44,14 +47,23 @@ pub enum Unequal {
     Needed,
     /// One member after the other is paused
     Pauses,
+    /// A write takes longer than the cluster's timeout, because all hosts are far apart
+    Far,
+    /// PBFT's primary sends a frame that never ends, and lets only one other replica execute
+    OneReplyShort,
 }
 
 impl Unequal {
     /// Whether this can occur with this protocol. With Raft nobody lies, and a follower fetches from its leader.
     #[must_use]
     pub fn occurs_with(self, protocol: Protocol) -> bool {
-        protocol != Protocol::Raft
-            || !matches!(self, Self::SlowPeer | Self::Drip | Self::Junk | Self::Needed)
+        match self {
+            Self::OneReplyShort => protocol == Protocol::Pbft,
+            Self::SlowPeer | Self::Drip | Self::Junk | Self::Needed | Self::Far => {
+                protocol != Protocol::Raft
+            }
+            _ => true,
+        }
     }
 }
 
@@ -114,6 +126,15 @@ fn add_load(plan: &mut Plan, unequal: Unequal, random: &mut Random) {
             (plan.heal_at, plan.tick) = (RETURNS + seconds * SECOND, 20_000);
             plan.clients = vec![steady(14, SECOND / 3, 1, 0)];
             plan.faults.push(absence);
+        }
+        Unequal::Far | Unequal::OneReplyShort => {
+            if unequal == Unequal::Far {
+                plan.conditions.delay = (FAR_DELAY, FAR_DELAY);
+            } else {
+                plan.traitors.push((0, vec!["one-reply-short"]));
+            }
+            (plan.heal_at, plan.tick) = (15 * SECOND, 20_000);
+            plan.clients = vec![steady(20, random.between(400, 600) * 1_000, 8, 0)];
         }
         Unequal::Pauses => {
             let length = random.between(3 * SECOND, 4 * SECOND);

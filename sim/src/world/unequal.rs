@@ -4,7 +4,9 @@ use super::World;
 use super::slow_links::JUNK_RATES;
 use crate::engine::Simulated;
 use crate::node::ExecutionCost;
-use crate::plan::unequal::{DELAY, OVERLOAD_ENDS, RETURNS, SECOND, SLOW_BYTES_PER_MS, Unequal};
+use crate::plan::unequal::{
+    DELAY, FAR_DELAY, OVERLOAD_ENDS, RETURNS, SECOND, SLOW_BYTES_PER_MS, Unequal,
+};
 use conclave_config::Protocol;
 use std::ops::Range;
 
@@ -13,6 +15,7 @@ pub(crate) const USES_CAPACITY: &str = "no request waits while the cluster has c
 pub(crate) const SHARES_OVERLOAD: &str = "a busy client delays others only briefly";
 pub(crate) const RETURNS_QUICKLY: &str = "a member catches up as fast as its link allows";
 pub(crate) const TIMEOUTS_RECOVER: &str = "timeouts return to normal";
+pub(crate) const KEEPS_LEADER: &str = "a leader is not replaced for its distance";
 
 /// The most blocks by which a member that has caught up is behind.
 const LAG_MAX: u64 = 4;
@@ -32,6 +35,8 @@ impl<E: Simulated> World<E> {
             }
             Some(Unequal::Drip) => self.fabric.junk = [(1, JUNK_RATES[0])].into(),
             Some(Unequal::Junk | Unequal::Needed) => self.fabric.junk = [(1, JUNK_RATES[1])].into(),
+            Some(Unequal::Far) => self.fabric.round_trip_ms = 2 * FAR_DELAY / 1000,
+            Some(Unequal::OneReplyShort) => self.fabric.junk = [(0, JUNK_RATES[1])].into(),
             Some(Unequal::Pauses) | None => {}
         }
     }
@@ -56,6 +61,21 @@ impl<E: Simulated> World<E> {
             Some(Unequal::Pauses) => {
                 let (learned_ms, base_ms) = (self.learned_timeout_ms(), self.timeout() / 1000);
                 self.expect_at_most(TIMEOUTS_RECOVER, "the timeout in ms", learned_ms, base_ms);
+            }
+            Some(Unequal::Far) => {
+                let changes =
+                    self.nodes.iter().filter_map(|it| it.status()).map(|it| it.view_changes);
+                self.expect_at_most(
+                    KEEPS_LEADER,
+                    "the changes of the view",
+                    changes.max().unwrap_or(u64::MAX),
+                    0,
+                );
+            }
+            Some(Unequal::OneReplyShort) => {
+                let (median_ms, most_ms) =
+                    (self.median_wait_ms(0, 0..10 * SECOND), self.timeout() / 1000);
+                self.expect_at_most(USES_CAPACITY, "the client's median in ms", median_ms, most_ms);
             }
             None => {}
         }

@@ -15,7 +15,7 @@ use crate::common::message::Batch;
 use crate::common::types::{ReplicaId, Sequence, View};
 use crate::common::wire;
 use conclave_crypto::digest::Digest;
-use conclave_crypto::reached;
+use conclave_crypto::{mistake, reached};
 use std::sync::Arc;
 
 impl Hooks for Pbft {
@@ -63,7 +63,9 @@ impl Hooks for Pbft {
     /// A view change needs the batches at once. So may a peer's client: a lying primary can leave it one reply short, while too few
     /// replicas suspect it.
     fn patience_ms(&self, _: bool) -> u64 {
-        let is_calm = self.active && self.changes.settled() && !self.is_suspected_by_a_peer();
+        let is_suspected =
+            self.is_suspected_by_a_peer() && !mistake!("suspected-primary-is-awaited");
+        let is_calm = self.active && self.changes.settled() && !is_suspected;
         if is_calm && !self.is_primary() { PATIENCE_MS_MAX } else { 0 }
     }
 

@@ -74,6 +74,19 @@ fn a_busy_client_is_limited_only_while_it_delays_another() {
 }
 
 #[test]
+fn a_batch_is_late_sooner_where_a_request_waits_for_two() {
+    for (batches_awaited, late_ms) in [(1, 140), (2, 120)] {
+        let mut leader = Leader::with(&[(1, 1), (9, 1_000)]);
+        leader.propose();
+        let shares = [late_ms - 1, late_ms].map(|after_ms| {
+            leader.queue.on_tick(batches_awaited, leader.now_ms + after_ms);
+            leader.queue.share()
+        });
+        assert_eq!(shares, [usize::MAX, 99]);
+    }
+}
+
+#[test]
 fn clients_that_are_alone_or_alike_are_never_limited() {
     for demands in [&[(9, 1_000)][..], &[(1, 300), (2, 300), (9, 500)]] {
         let mut leader = Leader::with(demands);
