@@ -49,8 +49,13 @@ fn every_pair_of_features_occurs_in_the_first_thousand_seeds() {
         let mut missing = pairs(all.filter(|(_, it)| it.occurs_with(protocol)));
         let options = Options { protocol, length: Length::Mixed, ..Options::default() };
         for plan in (0..SEEDS).map(|seed| Plan::new(seed, &options)) {
+            let features = plan.features();
+            // Only the options choose a single attack. Liars that a seed draws may play several.
+            let others = || features.iter().filter(|it| **it != Feature::Splicer);
+            let conflict = others().find_map(|one| others().find_map(|it| it.conflict(*one)));
+            assert_eq!(conflict, None, "seed {} of {protocol} has {features:?}", plan.seed);
             let parts = PARTS.iter().filter(|(.., is_in)| is_in(&plan)).map(named_part);
-            missing = &missing - &pairs(plan.features().iter().map(named).chain(parts));
+            missing = &missing - &pairs(features.iter().map(named).chain(parts));
         }
         missing.retain(|(one, other)| !APART.contains(&(one, other)));
         assert!(missing.is_empty(), "no seed of {protocol} has {missing:?}");

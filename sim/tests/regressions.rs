@@ -8,15 +8,18 @@ use conclave_sim::run;
 
 #[test]
 fn the_checks_see_a_block_whose_process_died_before_it_could_report_it() {
-    // The only replica dies right after it has written block 24, and block 39 has a duplicate of that block's request.
     let options = Options {
         protocol: Protocol::Raft,
-        changes: Switch::Always,
+        replicas: Some(1),
+        pruning: Switch::Always,
         coordination: Switch::Always,
-        length: Length::Long,
         ..short()
     };
-    assert_eq!(run::seed(194_705_143, &options).violation, None);
+    let outcomes =
+        (0..300).map(|seed| run::seed(seed, &options)).inspect(|it| assert_eq!(it.violation, None));
+    let found = outcomes
+        .filter(|it| it.marks.contains_key("a start finds a block that no process has reported"));
+    assert_eq!(found.take(3).count(), 3);
 }
 
 #[test]

@@ -43,7 +43,7 @@ pub(crate) const PREFIX: &str = "app/";
 pub(crate) const EVENTS: &str = "app.events/";
 
 /// Seeds of a thousand in which a client sends its calls all at once.
-const BURSTS_PERMILLE: u64 = 300;
+const CROWDED_BLOCKS_PERMILLE: u64 = 300;
 
 type MakeSetup = dyn Fn(&[String]) -> String + Send + Sync;
 type MakeCall = dyn Fn(&mut Random, &str, &[String]) -> String + Send + Sync;
@@ -192,7 +192,7 @@ pub(crate) fn add(plan: &mut Plan, options: &Options) {
         habit.pause.1 = habit.pause.1.min(60_000);
     }
     let mut random = Random::new(plan.seed ^ u64::from_le_bytes(*b"applied."));
-    if random.chance(BURSTS_PERMILLE) {
+    if random.chance(CROWDED_BLOCKS_PERMILLE) {
         // One organization has many calls in a block.
         (plan.limits.batch_requests_max, plan.limits.in_flight_max) = (64, 1);
         (plan.clients[0].outstanding, plan.clients[0].pause) = (12, (100, 300));

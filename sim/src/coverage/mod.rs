@@ -62,6 +62,7 @@ pub const MARKS: &[Mark] = &[
     required("a watch is compacted", "Coordination"),
     required("a liar's feed is found out", "Coordination"),
     required("votes end a lease", "Coordination"),
+    rare("a start finds a block that no process has reported", "Recovery"),
     rare("a prefix gets a generation", "Seals"),
     rare("a quorum announces a change of the seals", "Seals"),
     rare("a plain value under a seal is refused", "Seals"),

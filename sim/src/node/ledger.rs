@@ -230,6 +230,7 @@ impl<E: Simulated> Node<E> {
         while fabric.checks.roles().is_sound(replica)
             && let Ok(Some(block)) = ledger.block(fabric.chronicle.height().next())
         {
+            conclave_crypto::reached!("a start finds a block that no process has reported");
             let executed = &as_executed(block);
             fabric.model_executes(replica, (&executed.header, &executed.batch, &executed.results));
             fabric.check(&Fact::Executed { replica, executed });

@@ -15,7 +15,9 @@ impl Options {
     #[must_use]
     pub fn contradiction(&self) -> Option<String> {
         let (protocol, is_raft) = (self.protocol, self.protocol == Protocol::Raft);
-        let changes = self.wish.is_some() || self.pruning == Switch::Always;
+        if self.calm && self.bursts {
+            return Some("--bursts are faults, which --calm forbids".to_owned());
+        }
         if is_raft && (self.independent || self.colluders.is_some()) {
             return Some("no replica of raft is independent".to_owned());
         }
@@ -44,9 +46,14 @@ impl Options {
             {
                 return Some(format!("the story {name} needs {needed} replicas"));
             }
-            if name == "split-ledgers" && (changes || matches!(self.attackers, Attackers::Named(_)))
+            // A story that changes the members itself only lacks a place for a wish.
+            let is_own = |it: &Feature| {
+                *it == Feature::Changes && self.wish.is_none() && story::changes_members(name)
+            };
+            if let Some(feature) =
+                self.features().find(|it| !story::allows(name, *it) && !is_own(it))
             {
-                return Some(format!("the story {name} needs fixed members, none of whom lies"));
+                return Some(format!("the story {name} cannot have the feature {feature:?}"));
             }
         }
         if let Attackers::Named(name) = &self.attackers {

@@ -143,6 +143,10 @@ impl Plan {
     /// The features that this plan really has.
     #[must_use]
     pub fn features(&self) -> Vec<Feature> {
+        // Their absences and liars belong to the situation.
+        if self.unequal.is_some() {
+            return vec![Unequal];
+        }
         let wishes = || self.members.iter().flat_map(|it| &it.wishes).map(|(_, wish)| *wish);
         let attacks = || self.traitors.iter().flat_map(|(_, all)| all).chain(&self.hostile);
         let is_module = self.application.as_ref().map(|it| it.workload.is_module());
@@ -161,7 +165,7 @@ impl Plan {
             Splicer => attacks().any(|it| *it == splicer::NAME),
             Story => self.story.is_some(),
             SlowLinks => self.bandwidth.is_some(),
-            Unequal => self.unequal.is_some(),
+            Unequal => false,
         };
         Feature::value_variants().iter().copied().filter(has).collect()
     }

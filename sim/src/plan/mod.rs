@@ -191,7 +191,9 @@ impl Plan {
         }
         // Attackers are drawn from a generator of their own, so that a new attack changes only the runs in which it
         // takes part.
-        let attacking = if healthy || !liars { &Attackers::None } else { &options.attackers };
+        let bars_liars = matches!(options.story, StoryChoice::Story(name) if !story::allows(name, Feature::Attack));
+        let attacking =
+            if healthy || !liars || bars_liars { &Attackers::None } else { &options.attackers };
         let (mut traitors, mut hostile) = attackers(&mut random.fork(), n, attacking);
         if members.is_some() && *attacking == Attackers::Random {
             members::forge_bundles(seed, &mut traitors, &mut hostile);

@@ -106,9 +106,7 @@ fn mix(options: &mut Options, focus: Option<(Feature, usize)>, random: &mut Rand
         }
     }
     for (feature, turn) in drawn.iter().copied() {
-        if options.leaves_open(feature)
-            && options.features().all(|it| it.conflict(feature).is_none())
-        {
+        if admits(options, feature) {
             add(options, feature, turn, random);
         }
     }
@@ -116,6 +114,10 @@ fn mix(options: &mut Options, focus: Option<(Feature, usize)>, random: &mut Rand
     if !is_long && !options.has(SlowLinks) {
         options.calm |= !options.has(Faults) && drawn.iter().all(|(it, _)| *it != Faults);
     }
+}
+
+fn admits(options: &Options, feature: Feature) -> bool {
+    options.leaves_open(feature) && options.features().all(|it| it.conflict(feature).is_none())
 }
 
 /// Adds a feature. `turn` chooses among its kinds.
@@ -147,7 +149,7 @@ fn add(options: &mut Options, feature: Feature, turn: usize, random: &mut Random
         }
         Splicer => {
             // Only views and rounds that fail bring VIEW-CHANGEs, and proposals with a polka.
-            options.hasty |= turn % 2 == 1 && options.leaves_open(Haste) && !options.switches();
+            options.hasty |= turn % 2 == 1 && admits(options, Haste) && !options.switches();
             options.attackers = Attackers::Named(splicer::NAME.to_owned());
         }
         Story => {

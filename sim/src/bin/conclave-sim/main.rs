@@ -320,7 +320,7 @@ fn main() -> ExitCode {
         Command::Run { seed, setting, trace } => run_one(seed, &setting, trace),
         Command::Hunt { time, seeds, from, jobs, keep_going, setting } => {
             let until = time.map_or(Until::Seeds(seeds), Until::Elapsed);
-            let jobs = jobs.unwrap_or_else(cores);
+            let jobs = jobs.unwrap_or_else(cores).max(1);
             let options = setting.options();
             let order = Hunt { from, until, jobs, options, stop_at_first: !keep_going };
             hunt_many(&order, &setting)
@@ -614,7 +614,10 @@ fn report(found: &Found, order: &Hunt, setting: &Setting) -> ExitCode {
     let mut missing = found.coverage.missing();
     missing.retain(|mark| mark.protocol() == setting.protocol.engine());
     missing.retain(|mark| setting.protocol.relative().is_some() || !mark.is_of_relatives());
-    print_line!("{} marks reached, {} never", found.coverage.reached().len(), missing.len());
+    // The marks that all protocols share are listed with PBFT's.
+    let among =
+        if setting.protocol.engine() == Protocol::Pbft { "" } else { " of this protocol's own" };
+    print_line!("{} marks reached, {}{among} never", found.coverage.reached().len(), missing.len());
     for mark in missing {
         print_line!(
             "  never reached: {}{}",
