@@ -136,6 +136,14 @@ fn main() -> ExitCode {
     if let Command::Check { file } = &command {
         return check(file);
     }
+    if matches!(command, Command::Consortium { .. })
+        && (setting.history.is_some() || setting.at_least.is_some())
+    {
+        eprintln!(
+            "conclave-siege: the consortium has checks of its own, and takes neither --history nor --at-least"
+        );
+        return ExitCode::from(2);
+    }
     let order = Order {
         protocol: setting.protocol,
         time: setting.time,

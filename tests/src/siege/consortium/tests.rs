@@ -15,7 +15,7 @@ const SLACK: Duration = Duration::from_secs(20);
 fn a_consortium_works_for_a_minute_and_each_check_notices_its_fault() {
     // The founding takes the rest of the minute.
     let (mut world, loads) =
-        run(&Order { time: Duration::from_secs(45), ..Order::default() }, SLACK);
+        run(&Order { time: Duration::from_secs(45), seed: seed(), ..Order::default() }, SLACK);
     println!("{}\n{}", judge(&world, &loads), world.timeline);
     let pruning = world.members.iter().find(|it| it.role == Role::Pruning).expect("one prunes");
     assert!(pruning.node.status_number("first_block").expect("it runs") > 1);
@@ -36,6 +36,11 @@ fn a_consortium_keeps_working_with_tendermint() {
 #[test]
 fn a_consortium_keeps_working_with_raft() {
     keeps_working(Algorithm::Raft, 4);
+}
+
+/// A minute has only a third of the steps, so the gate takes the seed from the commit.
+fn seed() -> u64 {
+    std::env::var("CONCLAVE_TEST_SEED").map_or(1, |it| it.parse().expect("a number"))
 }
 
 /// The three protocols share ten minutes.
@@ -63,6 +68,8 @@ fn each_load_notices_its_fault(world: &World, loads: &Loads) {
     notices(&**payments, "Carrier/0-0 got 14");
     payments.repeats.lock()[0][1]["position"] = "1/0".into();
     notices(&**payments, "was repeated as");
+    payments.receipt_errors.lock().fill("none".into());
+    notices(&**payments, "receipts are missing");
 
     invoices.expected.lock().pop();
     notices(&**invoices, "in place of null");

@@ -1,4 +1,5 @@
 //! Carrier imports manifests under a prefix that is sealed for Customs. Each file grows a few times, and is resumed.
+//! Every other round first starts an import that is killed.
 
 use super::{Load, Workers};
 use crate::siege::consortium::checks::{Verdict, require};
@@ -10,6 +11,8 @@ use std::sync::Arc;
 const PREFIX: &str = "Carrier/Customs/manifests/";
 const RECORDS_PER_ROUND: u64 = 40;
 const ROUNDS_PER_FILE: u64 = 3;
+/// An import has its transactions in flight at about these times.
+const KILLED_AFTER_S: [f32; 5] = [0.8, 0.6, 1.0, 0.7, 0.9];
 
 #[derive(Default)]
 pub(crate) struct Imports {
@@ -33,9 +36,14 @@ impl Load for Imports {
                 .map(|(key, value)| format!("{}\n", json!({"key": key, "value": value})));
             std::fs::write(carrier.workstation.path(&file), String::from_iter(lines))
                 .expect("our own directory");
-            let report = carrier
-                .command(&format!("import {file} --prefix {PREFIX} --batch 15 --resume -w json"));
-            assert_eq!(report.succeeds().json()["imported"], RECORDS_PER_ROUND);
+            let import = format!("import {file} --prefix {PREFIX} --batch 15 --resume -w json");
+            if round % 2 == 1 {
+                let seconds = KILLED_AFTER_S[round as usize / 2 % KILLED_AFTER_S.len()];
+                carrier.workstation.attempt(&format!(
+                    "timeout -s KILL {seconds} conclave --home client {import} || true"
+                ));
+            }
+            assert_eq!(carrier.command(&import).succeeds().json()["records"], end - first);
             *self.imported.lock() = end;
         });
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 const LOCK: &str = "Harbor/locks/crane";
 const TTL: Duration = Duration::from_secs(30);
-const JOB: &str = "echo $CONCLAVE_LOCK_TOKEN begins >>exchange/crane; sleep 1; echo $CONCLAVE_LOCK_TOKEN ends >>exchange/crane";
+const JOB: &str = "echo $CONCLAVE_LOCK_TOKEN begins >>exchange/crane; sleep $SECONDS_HELD; echo $CONCLAVE_LOCK_TOKEN ends >>exchange/crane";
 
 #[derive(Default)]
 pub(crate) struct Locks;
@@ -29,8 +29,13 @@ impl Load for Locks {
         };
         for (index, home, pause_ms) in [(HARBOR, "client", 500), (CARRIER, "crane", 3_000)] {
             let holder = world.organization(index);
-            let arguments = format!("lock {LOCK} --ttl {TTL:?} -- sh -ec '{fence} {JOB}'");
-            workers.repeat(pause_ms, move |_| {
+            let fence = fence.clone();
+            workers.repeat(pause_ms, move |round| {
+                // Some jobs outlast their lease unless it is renewed.
+                let held = if round % 32 == 31 { TTL.as_secs() + 5 } else { 1 };
+                let arguments = format!(
+                    "lock {LOCK} --ttl {TTL:?} -- sh -ec 'SECONDS_HELD={held}; {fence} {JOB}'"
+                );
                 let start = holder.timeline.now();
                 let outcome = holder.long_command(home, &arguments);
                 // An independent organization cannot renew its lease while its replica is down.

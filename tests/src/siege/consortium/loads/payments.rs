@@ -28,6 +28,8 @@ pub(crate) struct Payments {
     pub(crate) paid: Mutex<BTreeSet<String>>,
     /// Both responses to each payment that was sent again after its acknowledgement.
     pub(crate) repeats: Mutex<Vec<[Value; 2]>>,
+    /// For each payment that asked a gateway for a receipt, the reason why it got none, or null.
+    pub(crate) receipt_errors: Mutex<Vec<Value>>,
 }
 
 impl Load for Payments {
@@ -45,7 +47,11 @@ impl Load for Payments {
                 let (this, payer) = (Arc::clone(&self), world.organization(index));
                 workers.repeat(pause_ms, move |round| {
                     let account = format!("{payee}/{thread}-{round}");
-                    let first = pay(&payer, &account, has_receipts && round % SAMPLE == 0);
+                    let wants_receipt = has_receipts && round % SAMPLE == 0;
+                    let first = pay(&payer, &account, wants_receipt);
+                    this.receipt_errors
+                        .lock()
+                        .extend(wants_receipt.then(|| first["receipt_error"].clone()));
                     if round % SAMPLE == 1 {
                         let second = pay(&payer, &account, false);
                         this.repeats.lock().push([first, second]);
@@ -80,6 +86,7 @@ impl Load for Payments {
             ("money", self.adds_up(&balances)),
             ("payments", self.happened_once(&balances)),
             ("repeats", self.repeats_agree()),
+            ("gateways", self.have_receipts()),
         ]
     }
 }
@@ -104,6 +111,16 @@ impl Payments {
         Ok(format!("{} acknowledged, and each happened once", paid.len()))
     }
 
+    /// A gateway's short timeout may pass between a result and its receipt, but not most of the time.
+    fn have_receipts(&self) -> Verdict {
+        let all = self.receipt_errors.lock();
+        let missing = Vec::from_iter(all.iter().filter(|it| !it.is_null()));
+        require(2 * missing.len() <= all.len(), || {
+            format!("most receipts are missing: {}", missing[0])
+        })?;
+        Ok(format!("{} of {} receipts came in time", all.len() - missing.len(), all.len()))
+    }
+
     fn repeats_agree(&self) -> Verdict {
         let repeats = self.repeats.lock();
         for [first, second] in repeats.iter() {
@@ -122,7 +139,6 @@ fn pay(payer: &Organization, account: &str, wants_receipt: bool) -> Value {
         format!("applications/bank/call{}", if wants_receipt { "?receipt=quick" } else { "" });
     let response =
         payer.post(&route, Some(account), &transfer(payer, account)).expect("the funds suffice");
-    // The gateway's short timeout may pass between the result and its receipt.
     if wants_receipt && response["receipt_error"].is_null() {
         let file = payer.workstation.path(&format!("../receipts/{}", account.replace('/', "-")));
         std::fs::write(file, response["receipt"].to_string()).expect("our own directory");
