@@ -62,7 +62,18 @@ impl Agenda {
             setup: (workload.setup)(organizations),
             without: Vec::new(),
         });
-        let first = deployment(workload, versions.next().expect("it has a version"), random);
+        let first = versions.next().expect("it has a version");
+        // It replaces the first module, or the native code that has replaced that.
+        let last_module = workload.modules.as_ref().filter(|_| random.chance(600)).map(
+            |Modules { plain: (plain, _), .. }| {
+                Proposal::Module(
+                    Deploy { version: 3, ..first.clone() },
+                    plain.clone(),
+                    plain.clone(),
+                )
+            },
+        );
+        let first = deployment(workload, first, random);
         let mut items = VecDeque::from_iter(first.into_iter().map(|it| (0, Item::Vote(it))));
         // Meanwhile clients may write under the prefixes that are about to be closed.
         items[0].0 = random.below(300_000);
@@ -72,6 +83,7 @@ impl Agenda {
             items.push_back((0, Item::Reader(call.encode())));
         }
         let mut topics = Vec::from_iter(versions.map(|it| upgrade.proposals(it)));
+        topics.extend(last_module.map(|it| [it].into()));
         if random.chance(400) {
             let suspend =
                 |suspended| Motion::Suspend { application: name.to_owned(), suspended }.into();

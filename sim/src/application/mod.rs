@@ -202,6 +202,7 @@ pub(crate) fn add(plan: &mut Plan, options: &Options) {
     let is_late = has_faults && workload.codes().len() > 1 && random.chance(500);
     let other_build = workload.other_build.filter(|_| random.chance(500));
     let upgrade = match other_build {
+        None if workload.is_module() && random.chance(500) => Upgrade::WithDigest,
         None => Upgrade::Plain,
         Some(_) if is_late => Upgrade::WithDigest,
         Some(_) => Upgrade::AfterFailure,

@@ -1,4 +1,5 @@
 //! An application whose first version is a WebAssembly module that tries the rules of modules, and whose second is native.
+//! A third may be a module again.
 //!
 //! The model never runs the module. It has native code that states what each call has to give.
 
@@ -54,6 +55,7 @@ impl<const VERSION: u32, const MARK: u32, const EMITS: bool> Application
 {
     const NAME: &str = "module";
     const VERSION: u32 = VERSION;
+    const SOURCE: &[&str] = &["twin"];
     type Setup = u64;
     type Call = u64;
     type Query = u64;

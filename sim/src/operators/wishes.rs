@@ -14,6 +14,7 @@ use conclave_consensus::execution::governance::{
     FirstKeys, Motion, Operation, RecoveryPart, Seating, extended,
 };
 use conclave_consensus::execution::kv::Transaction;
+use conclave_consensus::execution::kv::call::{Call, LeaseCall, LeaseId};
 use conclave_crypto::Digest;
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::signature::Signed;
@@ -296,8 +297,8 @@ impl Operators {
         steps
     }
 
-    /// An organization's owner adds an admin, which adds a writer and revokes it while it writes. Then the writer is
-    /// added again and its old requests are replayed, and the organization loses its prefix or leaves.
+    /// An organization's owner adds an admin, which adds a writer and revokes it while it writes and has a lease. Then
+    /// the writer is added again and its old requests are replayed, and the organization loses its prefix or leaves.
     fn clients(&mut self) -> Vec<Step> {
         let [owner, admin, writer, intruder] = [(); 4].map(|()| self.new_key());
         let name = format!("guest{}", self.keys_made);
@@ -306,6 +307,8 @@ impl Operators {
             Step::Send(by.public(), Operation::AddClient { join, role, prefix }.encode())
         };
         let put = |key: &str| Transaction::put(key, "guest").encode();
+        let lease = LeaseId(1_000 + u64::from(self.keys_made));
+        let grant = Call::Lease(LeaseCall::Grant { lease: Some(lease), ttl_s: 3_600 });
         let revoke = Operation::RemoveClient { key: writer.public(), with_added: false };
         let mut steps = decide(organization(&name, "g/", Some(Join::sign(&owner, &name, None))));
         steps.extend([
@@ -313,12 +316,15 @@ impl Operators {
             add(&admin, &writer, Role::Writer, "g/a/w/"),
             add(&admin, &intruder, Role::Writer, "g/"),
             Step::Send(writer.public(), read_between_writes("g/a/w/1")),
+            Step::Send(writer.public(), grant.encode()),
         ]);
         steps.extend((0..4).map(|_| Step::SendAside(writer.public(), put("g/a/w/2"))));
         steps.extend([
             Step::SendAside(admin.public(), revoke.encode()),
             Step::Stray(writer.public()),
             Step::Pause(*self.random.pick(&[20_000, 500_000])),
+            Step::Send(admin.public(), Call::Lease(LeaseCall::Revoke(lease)).encode()),
+            Step::Send(owner.public(), Operation::ListClients { after: None }.encode()),
             add(&admin, &writer, Role::Writer, "g/a/w/"),
             Step::Pause(20_000),
             Step::Replay(writer.public(), 0),
@@ -326,6 +332,10 @@ impl Operators {
             Step::Replay(writer.public(), 1),
         ]);
         steps.extend((0..4).map(|_| Step::SendAside(admin.public(), put("g/a/1"))));
+        if self.random.chance(500) {
+            let revoke = Operation::RemoveClient { key: admin.public(), with_added: true };
+            steps.push(Step::Send(owner.public(), revoke.encode()));
+        }
         steps.extend(decide(if self.random.chance(500) {
             Motion::RemoveOrganization { name: name.clone() }
         } else {

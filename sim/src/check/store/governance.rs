@@ -33,8 +33,12 @@ impl Reference {
         {
             self.model.sealed.push(KeyRange::prefix(signed.value.prefix.as_str()));
         }
-        if let Some(Operation::Propose { motion, .. }) = Operation::decode(operations) {
-            self.proposals.insert(request, motion);
+        match Operation::decode(operations) {
+            Some(Operation::Propose { motion, .. }) => _ = self.proposals.insert(request, motion),
+            Some(Operation::AddClient { join, prefix, .. }) => {
+                _ = self.added_prefixes.insert(join.value.key, prefix)
+            }
+            _ => {}
         }
         let (passed, deploys) = match Reply::decode(result) {
             Some(Reply::Voted { proposal, votes, quorum }) if votes >= quorum => (proposal, false),

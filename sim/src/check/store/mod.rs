@@ -19,7 +19,7 @@ use self::model::Model;
 use super::{Fact, Roles};
 use conclave_consensus::common::message::{Batch, BlockHeader, Change, SignedRequest};
 use conclave_consensus::common::outcome::{Outcome, Refusal};
-use conclave_consensus::common::types::{Epoch, Sequence};
+use conclave_consensus::common::types::{ClientId, Epoch, Sequence};
 use conclave_consensus::common::{tagged, wire};
 use conclave_consensus::execution::governance::Motion;
 use conclave_consensus::execution::kv::call::{
@@ -79,6 +79,8 @@ pub struct Reference {
     timers: timers::Timers,
     /// The motions that were proposed and have not passed.
     proposals: BTreeMap<Digest, Motion>,
+    /// The prefixes of the clients that are not in the genesis.
+    added_prefixes: BTreeMap<ClientId, Vec<u8>>,
 }
 
 impl Reference {
@@ -95,6 +97,7 @@ impl Reference {
             has_gaps: prunes,
             timers: timers::Timers::default(),
             proposals: BTreeMap::new(),
+            added_prefixes: BTreeMap::new(),
         }
     }
 
@@ -228,7 +231,8 @@ impl Reference {
     ) -> Result<(), Broken> {
         let client = roles.genesis.clients.iter().find(|it| it.key == request.key().client);
         let call = request.operations().and_then(|operations| Call::decode(operations).ok());
-        let (Some(client), Some(call)) = (client, call) else { return Ok(()) };
+        let prefix = client.map(|it| &it.prefix).or(self.added_prefixes.get(&request.key().client));
+        let (Some(prefix), Some(call)) = (prefix, call) else { return Ok(()) };
         let height = position.height;
         let reply = Reply::decode(result)
             .map_err(|error| (RESULTS, format!("a result in block {height}: {error}")))?;
@@ -241,7 +245,7 @@ impl Reference {
             _ => None,
         };
         let sent = self.sent.get(&request.digest()).copied().unwrap_or_default();
-        let caller = Caller { prefix: &client.prefix, position, sent, chosen };
+        let caller = Caller { prefix, position, sent, chosen };
         let expected = self.model.call(&call, &caller);
         if reply.as_ref().ok() == expected.as_ref() {
             return Ok(());
