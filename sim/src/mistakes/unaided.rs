@@ -1,7 +1,7 @@
 //! Mistakes that were written without a look at the attackers. Most are searched for with the seeds of a default hunt.
 
 use super::{Mistake, SEED, Shape, Who, mistake};
-use crate::check::{callers, claims, following, proofs, store};
+use crate::check::{claims, following, proofs, store};
 use crate::client::witnesses;
 use crate::plan::StoryChoice;
 use crate::plan::Switch;
@@ -20,12 +20,6 @@ pub(super) const TENDERMINT: Shape = Shape { protocol: Protocol::Tendermint, ..P
 const RAFT: Shape = Shape { protocol: Protocol::Raft, ..PBFT };
 
 pub(super) const ALL: &[Mistake] = &[
-    mistake(
-        "unknown-write-repeated",
-        "a client sends a write again whose session was closed before its result came",
-        &[callers::NAME],
-        &[PBFT],
-    ),
     mistake(
         "old-view-changes-reused",
         "a NEW-VIEW may rest on VIEW-CHANGEs of another view",
