@@ -426,15 +426,7 @@ mod tests {
     #[test]
     fn the_list_names_every_mark_of_the_product_and_no_other() {
         let mut found = BTreeSet::new();
-        names_below("consensus/src", "reached!(\"", &mut found);
-        for part in [
-            "sim/src/coverage/observed.rs",
-            "sim/src/client/coordination",
-            "sim/src/check/seals.rs",
-            "sim/src/check/store",
-            "sim/src/application",
-            "sim/src/world",
-        ] {
+        for part in ["consensus/src", "sim/src"] {
             names_below(part, "reached!(\"", &mut found);
         }
         let listed: BTreeSet<String> = MARKS.iter().map(|mark| mark.name.to_owned()).collect();
