@@ -9,7 +9,6 @@ use std::time::Instant;
 
 use crate::applications::reason_with;
 use crate::client::Client;
-use crate::dry_run::check_unopened;
 use crate::error::ClientError;
 use crate::governing::GovernError;
 
@@ -39,8 +38,8 @@ impl Client {
 
     /// Asks the replicas which field makes this input malformed for the application; `None` if they cannot tell.
     pub async fn explain(&self, kind: Kind, application: &str, json: &str) -> Option<String> {
-        check_unopened(json).ok()?;
         let input = input_of(kind);
+        self.check_input_of(input, json).await.ok()?;
         let advice =
             self.advice(&Inquiry::Explain(application.to_owned(), input, json.to_owned())).await;
         if let Advice::Explanation(words) = advice { Some(words) } else { None }

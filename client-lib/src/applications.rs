@@ -31,8 +31,9 @@ use conclave_consensus::execution::sessions::RequestPosition;
 use serde::de::IgnoredAny;
 use std::time::{Duration, Instant};
 
+use crate::advice::input_of;
 use crate::client::Client;
-use crate::dry_run::{check_unopened, now};
+use crate::dry_run::now;
 use crate::error::ClientError;
 use crate::governing::GovernError;
 use crate::text::printable;
@@ -135,7 +136,7 @@ impl Client {
 
     async fn invoke(&self, request: Request<'_>) -> Result<Replied<String>, ApplicationError> {
         let (called, writes) = (Instant::now(), request.kind == Kind::Call);
-        check_unopened(request.json)?;
+        self.check_input_of(input_of(request.kind), request.json).await?;
         let mut operations = request.encode();
         self.check_size(&operations).await.map_err(ClientError::Refused)?;
         if !writes

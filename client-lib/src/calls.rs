@@ -88,12 +88,23 @@ impl Client {
         if !call.is_read() {
             self.expect_write();
         }
-        let sealed = self.seal_request(call, began).await?;
+        let sealed = self.seal_request(call, began).await.map_err(|error| {
+            // The client has refused in the store's place.
+            if let ClientError::Refused(refusal) = error {
+                refusal.into()
+            } else {
+                CallFailure::Client(error)
+            }
+        })?;
         if let Cow::Owned(sealed) = &sealed {
             operations = sealed.encode();
             self.check_size(&operations).await?;
         }
-        let mut called = self.call_as_it_is(&sealed, operations, began).await?;
+        let result = self.call_as_it_is(&sealed, operations, began).await;
+        if let Err(CallFailure::Refused(CallError::Refused(refusal))) = &result {
+            self.on_refused(refusal, began).await;
+        }
+        let mut called = result?;
         self.open_result(&mut called.response, call.is_read(), began).await?;
         Ok(called)
     }

@@ -7,6 +7,7 @@ use conclave_consensus::clients::client::client_session::Completion;
 use conclave_consensus::clients::client::client_session::Proof;
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::clients::receipt::Receipt;
+use conclave_consensus::clients::sealing::Readers;
 use conclave_consensus::common::epoch_chain::{EpochChain, EpochLink};
 use conclave_consensus::common::membership::{ClientEntry, Genesis, Limits, Member};
 use conclave_consensus::common::message::SignedRequest;
@@ -59,6 +60,8 @@ pub struct Client {
     quorum_reads: bool,
     /// Whether sealed values are read and written as the ledger holds them.
     keeps_envelopes: bool,
+    /// The other organizations that may read what it writes, if it has named them.
+    sealed_for: Option<Arc<Readers>>,
 }
 
 #[derive(Debug)]
@@ -250,7 +253,16 @@ impl Client {
         tokio::spawn(driver.run(receiver, urgent_receiver));
         let (about, consistency) = (Arc::new(about), Consistency::default());
         let (quorum_reads, keeps_envelopes) = (!receipts, false);
-        Ok(Self { commands, urgent, about, timeout, consistency, quorum_reads, keeps_envelopes })
+        Ok(Self {
+            commands,
+            urgent,
+            about,
+            timeout,
+            consistency,
+            quorum_reads,
+            keeps_envelopes,
+            sealed_for: None,
+        })
     }
 
     /// The key with which this client signs its fencing tokens.
@@ -307,6 +319,23 @@ impl Client {
     pub fn with_envelopes(mut self) -> Self {
         self.keeps_envelopes = true;
         self
+    }
+
+    /// The same client, which sends a value only if it is [sealed](crate::sealing) for no others than these organizations and its
+    /// own. The input of each call of an application then needs such an [envelope](Self::wrap). A second call can only narrow the readers.
+    #[must_use]
+    pub fn with_sealed_for(
+        mut self,
+        organizations: impl IntoIterator<Item = impl Into<String>>,
+    ) -> Self {
+        let is_allowed = |name: &String| self.sealed_for().is_none_or(|it| it.contains(name));
+        let readers = organizations.into_iter().map(Into::into).filter(is_allowed).collect();
+        self.sealed_for = Some(Arc::new(readers));
+        self
+    }
+
+    pub(crate) fn sealed_for(&self) -> Option<&Readers> {
+        self.sealed_for.as_deref()
     }
 
     pub(crate) fn keeps_envelopes(&self) -> bool {
@@ -536,7 +565,11 @@ impl Client {
         if let Cow::Owned(sealed) = &sealed {
             operations = self.encode_within_limit(sealed).await?;
         }
-        let mut committed = self.transact_as_it_is(&sealed, operations, called).await?;
+        let result = self.transact_as_it_is(&sealed, operations, called).await;
+        if let Err(ClientError::Refused(refusal)) = &result {
+            self.on_refused(refusal, called).await;
+        }
+        let mut committed = result?;
         self.open_result(&mut committed.results[..], is_read, called).await?;
         Ok(committed)
     }

@@ -2,10 +2,12 @@
 
 use conclave_application::Input;
 use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::clients::sealing::inputs::{OPENED, has_opened};
+use conclave_consensus::clients::sealing::Withheld;
+use conclave_consensus::clients::sealing::inputs::has_opened;
 use conclave_consensus::common::types::Timestamp;
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::applications::{Advice, DryRun, Inquiry};
+use conclave_consensus::execution::kv;
 use std::time::{Instant, UNIX_EPOCH};
 
 use crate::call_failure::CallFailure;
@@ -28,7 +30,7 @@ impl Client {
         input: Input,
         json: &str,
     ) -> Result<DryRun, ClientError> {
-        check_unopened(json)?;
+        self.check_input_of(input, json).await?;
         let called = Instant::now();
         if !self.has_version_4().await {
             // The version is also unknown if the cluster is unreachable. In that case this read fails with the right error.
@@ -46,6 +48,9 @@ impl Client {
         for _ in 0..ATTEMPTS_MAX {
             let read = self.read_unordered(operations.clone(), Consistency::Linearizable, called);
             let Some(state) = read.await? else { continue };
+            if let Ok(kv::Answer::Refused(refusal)) = kv::Answer::decode(&state.answer) {
+                return Err(ClientError::Refused(refusal));
+            }
             let Advice::DryRun(result) = Advice::decode(&state.answer) else {
                 let why = if input == Input::Setup {
                     "this key is not authorized to configure; it takes the key of an owner, whose home you give with --home"
@@ -89,10 +94,5 @@ pub(crate) fn now() -> Timestamp {
 /// # Errors
 /// If the input has a field `$opened`.
 pub fn check_unopened(json: &str) -> Result<(), ClientError> {
-    if has_opened(json) {
-        return Err(ClientError::Invalid(format!(
-            "the input has a field {OPENED}, which would publish a sealed value, so nothing was sent; remove the field"
-        )));
-    }
-    Ok(())
+    if has_opened(json) { Err(Withheld::Opened.into()) } else { Ok(()) }
 }

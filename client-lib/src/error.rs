@@ -1,7 +1,8 @@
 //! The errors that callers of the client get.
 
 use conclave_config::{ConfigError, ExitCode};
-use conclave_consensus::clients::sealing::SealError;
+use conclave_consensus::clients::sealing::{SealError, Withheld};
+use conclave_consensus::common::authorize::LIMITED_CALLER;
 use conclave_consensus::common::outcome::Refusal;
 use conclave_consensus::common::types::Sequence;
 use conclave_crypto::SigningError;
@@ -20,6 +21,8 @@ mod words {
     pub(super) const WENT_BACK: &str = "the ledger went back while this client ran";
     /// The beginning of the text for a failure under a sealed prefix.
     pub(super) const SEALED: &str = "sealed prefix \"";
+    /// The beginning of the text for a value that others than the named readers could read.
+    pub(super) const WITHHELD: &str = "nothing was sent, because ";
 }
 
 /// The kind of a [`ClientError`], which tells a program what to do next.
@@ -138,6 +141,16 @@ impl From<SigningError> for ClientError {
     }
 }
 
+impl From<Withheld> for ClientError {
+    fn from(withheld: Withheld) -> Self {
+        if let Withheld::Sealed(error) = withheld {
+            return error.into();
+        }
+        let kind = if withheld == Withheld::Opened { "" } else { words::WITHHELD };
+        Self::Invalid(format!("{kind}{withheld}"))
+    }
+}
+
 impl From<SealError> for ClientError {
     fn from(SealError { prefix, cause, .. }: SealError) -> Self {
         Self::Invalid(format!("{}{prefix}\": {cause}", words::SEALED))
@@ -200,7 +213,11 @@ impl ClientError {
             }
             Self::Rejected { .. } => ErrorKind::Rejected,
             Self::Invalid(text) if text.starts_with(words::WENT_BACK) => ErrorKind::LedgerWentBack,
-            Self::Invalid(text) if text.starts_with(words::SEALED) => ErrorKind::Sealed,
+            Self::Invalid(text)
+                if [words::SEALED, words::WITHHELD].iter().any(|it| text.starts_with(it)) =>
+            {
+                ErrorKind::Sealed
+            }
             Self::Invalid(_) => ErrorKind::Invalid,
             Self::Config(_) | Self::Home { .. } => ErrorKind::Home,
             Self::HomeBusy(_) => ErrorKind::Busy,
@@ -255,6 +272,8 @@ pub(crate) fn refusal_words(refusal: &impl ToString) -> String {
 fn refusal_advice(refusal: &Refusal) -> &'static str {
     if matches!(refusal, Refusal::Prefix) {
         "; a key must not belong to an application, and has to begin with exactly the prefix of this client in `conclave clients list`"
+    } else if matches!(refusal, Refusal::Role { role } if role == LIMITED_CALLER) {
+        "; this client may call only the applications that `conclave clients list` shows for it"
     } else if matches!(refusal, Refusal::Role { .. }) {
         "; use the home of a client with another role in `conclave clients list`"
     } else {

@@ -1,5 +1,6 @@
 //! Operations of governance: proposals, votes, and changes of replicas and clients.
 
+use conclave_application::Input;
 use conclave_config::ExitCode;
 use conclave_consensus::clients::client::client_core::Proven;
 use conclave_consensus::clients::frames::introduction::Introduction;
@@ -15,7 +16,6 @@ use conclave_consensus::execution::governance::{Denial, Operation, Overview, Rep
 use std::time::{Duration, Instant};
 
 use crate::client::Client;
-use crate::dry_run::check_unopened;
 use crate::error::ClientError;
 
 /// The result of an operation of governance that was not denied.
@@ -89,8 +89,10 @@ impl Client {
         if let Operation::Recover(part) = operation {
             self.check_rows(part, called).await?;
         }
-        if let Operation::Propose { motion, .. } = operation {
-            motion.deployment().map_or(Ok(()), |(deploy, _)| check_unopened(&deploy.setup))?;
+        if let Operation::Propose { motion, .. } = operation
+            && let Some((deploy, _)) = motion.deployment()
+        {
+            self.check_input_of(Input::Setup, &deploy.setup).await?;
         }
         self.order_governance(operation.encode(), !operation.is_read(), called).await
     }
@@ -105,7 +107,7 @@ impl Client {
     ) -> Result<Governed, GovernError> {
         let called = Instant::now();
         if let extended::Motion::Configure { setup, .. } = motion {
-            check_unopened(setup)?;
+            self.check_input_of(Input::Setup, setup).await?;
         }
         if !self.has_version_4().await
             && !self.overview().await?.configuration.has(ClusterVersion::FOURTH)
@@ -148,7 +150,7 @@ impl Client {
         }
     }
 
-    async fn order_governance(
+    pub(crate) async fn order_governance(
         &self,
         operations: Vec<u8>,
         writes: bool,
@@ -186,7 +188,14 @@ impl Client {
     /// # Errors
     /// As [`Self::govern`].
     pub async fn inquire(&self, operation: &Operation) -> Result<Governed, GovernError> {
-        let consistency = self.consistency_of_inquiries();
+        self.inquire_as(self.consistency_of_inquiries(), operation).await
+    }
+
+    async fn inquire_as(
+        &self,
+        consistency: Consistency,
+        operation: &Operation,
+    ) -> Result<Governed, GovernError> {
         if operation.is_read()
             && let Some(state) =
                 self.read_unordered(operation.encode(), consistency, Instant::now()).await?
@@ -231,7 +240,16 @@ impl Client {
     /// The entry of a client; `None` if the cluster has no such client, or has not switched.
     #[doc(hidden)]
     pub async fn entry_of(&self, key: ClientId) -> Result<Option<ClientEntry>, ClientError> {
-        match self.inquire(&Operation::ListClients { after: key_before(key) }).await {
+        self.entry_as(self.consistency_of_inquiries(), key).await
+    }
+
+    pub(crate) async fn entry_as(
+        &self,
+        consistency: Consistency,
+        key: ClientId,
+    ) -> Result<Option<ClientEntry>, ClientError> {
+        match self.inquire_as(consistency, &Operation::ListClients { after: key_before(key) }).await
+        {
             Ok(Governed { reply: Reply::Clients { clients, .. }, .. }) => {
                 Ok(clients.into_iter().map(|row| row.entry).find(|entry| entry.key == key))
             }
@@ -239,6 +257,13 @@ impl Client {
             Ok(_) | Err(_) => Ok(None),
         }
     }
+}
+
+/// The error for something that needs a later cluster version.
+pub(crate) fn needs_version(what: &str, version: ClusterVersion) -> ClientError {
+    ClientError::Invalid(format!(
+        "{what} needs cluster version {version}, to which the cluster switches once its operators have run `conclave-node consent {version}`"
+    ))
 }
 
 /// The highest bytes that sort before this key, so that a page of clients begins with it.

@@ -193,6 +193,7 @@ mod advice;
 pub mod applications;
 pub mod browse;
 mod call_failure;
+mod callable;
 pub mod calls;
 pub mod client;
 mod connection;

@@ -4,9 +4,12 @@ use conclave_config::ConfigError;
 use conclave_config::home::encryption_keys::EncryptionKeys;
 use conclave_config::home::seals_file::SealsFile;
 use conclave_consensus::clients::sealing::Keyring;
+use conclave_consensus::common::membership::ClientEntry;
 use conclave_crypto::Digest;
 use parking_lot::{Mutex, RwLock};
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::shared_home::SharedHome;
@@ -19,6 +22,10 @@ const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct SealState {
     pub(crate) keyring: RwLock<Keyring>,
     pub(crate) keys: Mutex<EncryptionKeys>,
+    /// Whether `keys` has files. A write must not wait for that lock.
+    has_key: AtomicBool,
+    /// The client's own entry, as it was last read.
+    pub(crate) entry: RwLock<Option<Arc<ClientEntry>>>,
     /// Held while the list or a generation is read, so that concurrent callers share the read. It holds the time at which the
     /// last linearizable read of the list began.
     pub(crate) reading: tokio::sync::Mutex<Option<Instant>>,
@@ -38,13 +45,26 @@ impl SealState {
         let (directories, cluster) = (home.config.directories(), home.cluster);
         let mut file = SealsFile::load(directories[0], cluster)?;
         if directories[1] != directories[0] {
-            for (prefix, seal) in SealsFile::load(directories[1], cluster)?.trusted {
+            let given = SealsFile::load(directories[1], cluster)?;
+            for (prefix, seal) in given.trusted {
                 file.trusted.entry(prefix).or_insert(seal);
             }
+            for (prefix, seal) in given.accepted {
+                file.accepted.entry(prefix).or_insert(seal);
+            }
+            file.client = file.client.or(given.client);
         }
+        let mut keyring = Keyring::new(cluster, file.list, file.trusted.into_values());
+        file.accepted.values().for_each(|seal| keyring.accept_takeovers(seal));
+        let mut keys = EncryptionKeys::new(&directories, home.key.share());
+        keys.refresh();
+        let entry =
+            file.client.filter(|it| it.key == home.key.public()).or_else(|| home.entry.clone());
         Ok(Self {
-            keyring: RwLock::new(Keyring::new(cluster, file.list, file.trusted.into_values())),
-            keys: Mutex::new(EncryptionKeys::new(&directories, home.key.share())),
+            keyring: RwLock::new(keyring),
+            has_key: keys.has_files().into(),
+            keys: Mutex::new(keys),
+            entry: RwLock::new(entry.map(Arc::new)),
             reading: tokio::sync::Mutex::default(),
             started: Instant::now(),
             reloaded: Mutex::new(Instant::now()),
@@ -52,6 +72,32 @@ impl SealState {
             cluster,
             observes,
         })
+    }
+
+    /// Whether the home has an encryption key, and so writes secrets.
+    pub(crate) fn has_key(&self) -> bool {
+        self.has_key.load(Ordering::Relaxed)
+    }
+
+    /// Looks for new key files.
+    pub(crate) fn refresh_keys(&self, keys: &mut EncryptionKeys) {
+        if keys.refresh() {
+            self.has_key.store(keys.has_files(), Ordering::Relaxed);
+            self.keyring.write().forget_failures();
+        }
+    }
+
+    /// Keeps the client's own entry, also for the home's next process.
+    pub(crate) fn set_entry(&self, entry: &Arc<ClientEntry>) {
+        *self.entry.write() = Some(Arc::clone(entry));
+        if let Err(error) = self.update_file(|file| file.client = Some(ClientEntry::clone(entry))) {
+            tracing::debug!(%error, "the client's prefix was not stored");
+        }
+    }
+
+    /// Reads the home's file.
+    pub(crate) fn file(&self) -> Result<SealsFile, ConfigError> {
+        SealsFile::load(&self.directory, self.cluster)
     }
 
     /// Changes the home's file.
@@ -70,10 +116,11 @@ impl SealState {
         }
         let exchanged = self.update_file(|file| {
             let mut keyring = self.keyring.write();
-            let list = std::sync::Arc::clone(keyring.list());
+            let list = Arc::clone(keyring.list());
             for seal in file.trusted.values() {
                 keyring.accept(&seal.prefix, seal.fingerprint);
             }
+            file.accepted.values().for_each(|seal| keyring.accept_takeovers(seal));
             // A seal that the ledger no longer has must not replace one that was accepted in its place.
             let current = keyring.trusted().filter(|seal| list.get(&seal.prefix) == Some(seal));
             current.for_each(|seal| file.advance(seal));
@@ -93,8 +140,8 @@ impl SealState {
         *reloaded = Instant::now();
         drop(reloaded);
         // The lock is held while a passphrase is typed.
-        if self.keys.try_lock().is_some_and(|mut keys| keys.refresh()) {
-            self.keyring.write().forget_failures();
+        if let Some(mut keys) = self.keys.try_lock() {
+            self.refresh_keys(&mut keys);
         }
         self.exchange_with_file();
     }

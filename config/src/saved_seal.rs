@@ -2,6 +2,7 @@
 //!
 //! It is a JSON object. `seal` is the prefix, `cluster` the id of the earlier cluster, and `generation_base64` the prefix's last
 //! [`Generation`] there, signed and in canonical encoding. Only its recipients can unwrap the secrets in it.
+//! Further lines of the prefix have the last generation before each takeover.
 
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::governance::seals::{Generation, is_signed_by};

@@ -65,6 +65,8 @@ pub enum Capability {
     ClusterVersion4,
     /// A replica announces the list of sealed prefixes to a client.
     Seals,
+    /// A replica executes cluster version 5, or halts at the switch to it.
+    ClusterVersion5,
 }
 
 impl From<Feature> for Capability {
@@ -82,6 +84,7 @@ impl WireProtocol {
                 Capability::Feature(Feature::Governance),
                 Capability::Feature(Feature::ClusterVersion3),
                 Capability::ClusterVersion4,
+                Capability::ClusterVersion5,
             ],
             Self::Client => &[
                 Capability::Feature(Feature::StatusDetails),

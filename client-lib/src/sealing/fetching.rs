@@ -10,6 +10,7 @@ use conclave_consensus::common::tagged;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::governance::extended::{Denial, Operation, Reply};
 use conclave_consensus::execution::governance::seals::{Generation, Seals};
+use conclave_consensus::execution::governance::takeover::TAKEOVERS_SEARCHED;
 use conclave_crypto::envelope::Secret;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -156,16 +157,14 @@ impl Client {
     }
 
     /// Uses the home's keys on a thread of their own, since a passphrase may have to be typed.
-    async fn with_keys<T: Send + 'static>(
+    pub(super) async fn with_keys<T: Send + 'static>(
         &self,
         act: impl FnOnce(&mut EncryptionKeys) -> T + Send + 'static,
     ) -> Result<T, ClientError> {
         let state = Arc::clone(self.seal_state());
         let act = move || {
             let mut keys = state.keys.lock();
-            if keys.refresh() {
-                state.keyring.write().forget_failures();
-            }
+            state.refresh_keys(&mut keys);
             act(&mut keys)
         };
         tokio::task::spawn_blocking(act).await.map_err(|_| ClientError::Stopped)
@@ -180,25 +179,60 @@ impl Client {
         self.with_keys(move |keys| keys.unwrap(&generation, &cluster)).await
     }
 
-    /// The secrets from the time in which the home's organization was a recipient, if there was one.
+    /// The secrets that the home's keys had before they were removed or replaced, or before the prefix was taken over.
     async fn former_secrets(
         &self,
         newest: Generation,
+        is_recipient: bool,
         consistency: Consistency,
         called: Instant,
     ) -> Result<Vec<Secret>, ClientError> {
-        let prefix = newest.prefix.clone();
-        let Some(number) = self.with_keys(move |keys| keys.last_generation_before(&newest)).await?
-        else {
-            return Ok(Vec::new());
-        };
-        let read = Operation::ShowGeneration { prefix, number };
-        match self.read_extended(&read, consistency, called).await? {
-            Some(Reply::Generation(signed)) => {
-                Ok(self.unwrap(signed.value).await?.unwrap_or_default())
+        let mut secrets = Vec::new();
+        let earlier = self.before_takeovers(&newest, consistency, called).await?;
+        for last in earlier.into_iter().chain((!is_recipient).then_some(newest)) {
+            let prefix = last.prefix.clone();
+            if let Ok(found) = self.unwrap(last.clone()).await? {
+                secrets.extend(found);
+            } else if let Some(number) =
+                self.with_keys(move |keys| keys.last_generation_before(&last)).await?
+                && let Some(former) =
+                    self.old_generation(&prefix, number, consistency, called).await?
+            {
+                secrets.extend(self.unwrap(former).await?.unwrap_or_default());
             }
-            Some(_) | None => Ok(Vec::new()),
         }
+        Ok(secrets)
+    }
+
+    /// The last generation before each takeover of a prefix, the latest first.
+    pub(super) async fn before_takeovers(
+        &self,
+        newest: &Generation,
+        consistency: Consistency,
+        called: Instant,
+    ) -> Result<Vec<Generation>, ClientError> {
+        let mut found: Vec<Generation> = Vec::new();
+        while found.len() < TAKEOVERS_SEARCHED
+            && let Some(number) = found.last().unwrap_or(newest).last_before_takeover()
+            && let Some(last) =
+                self.old_generation(&newest.prefix, number, consistency, called).await?
+        {
+            found.push(last);
+        }
+        Ok(found)
+    }
+
+    /// Reads a generation without checking it, so nothing may be written with its secrets.
+    pub(super) async fn old_generation(
+        &self,
+        prefix: &str,
+        number: u32,
+        consistency: Consistency,
+        called: Instant,
+    ) -> Result<Option<Generation>, ClientError> {
+        let read = Operation::ShowGeneration { prefix: prefix.to_owned(), number };
+        let reply = self.read_extended(&read, consistency, called).await?;
+        Ok(if let Some(Reply::Generation(signed)) = reply { Some(signed.value) } else { None })
     }
 
     /// Has an operation ordered. Returns its block and its reply, which is `None` before cluster version 4.
@@ -234,8 +268,11 @@ impl Client {
         let (state, prefix) = (self.seal_state(), signed.value.prefix.clone());
         let secrets = self.unwrap(signed.value.clone()).await?;
         let is_newest = state.keyring.read().generation(&prefix).is_none();
-        let former = if is_newest && secrets.is_err() {
-            Some(self.former_secrets(signed.value.clone(), consistency, called).await?)
+        let former = if is_newest {
+            Some(
+                self.former_secrets(signed.value.clone(), secrets.is_ok(), consistency, called)
+                    .await?,
+            )
         } else {
             None
         };

@@ -1,18 +1,26 @@
 //! Sealed values in the inputs of applications, and in the replies and events that pass them on.
 
-use conclave_consensus::clients::sealing::Keyring;
-use conclave_consensus::clients::sealing::inputs::{Wrapped, disclosure_of, open_all, value_of};
+use conclave_application::Input;
+use conclave_consensus::clients::receipt::{AnyReceipt, InputDisclosure};
+use conclave_consensus::clients::sealing::inputs::{
+    Wrapped, disclosure_of, envelopes_in, open_all, value_of,
+};
+use conclave_consensus::clients::sealing::{Keyring, Outgoing};
 use conclave_crypto::envelope::Opening;
 use serde::de::IgnoredAny;
+use std::collections::BTreeSet;
 use std::time::Instant;
 
 use crate::client::Client;
 use crate::error::ClientError;
 
+/// The most envelopes that an error names.
+const LABELS_SHOWN_MAX: usize = 5;
+
 impl Client {
     /// Encrypts JSON for the recipients of a sealed prefix, as a part of a call. The envelope commits this client's organization
     /// to the value, for the subject `about`. This function returns a different envelope each time, so reuse the first envelope
-    /// when you retry an application call.
+    /// when you retry an application call. Its `prefix` is that of the seal, which may be wider than the given one.
     ///
     /// # Errors
     /// If the text is not JSON or the prefix is not sealed, and as [`Self::put`] under that prefix.
@@ -24,15 +32,76 @@ impl Client {
     ) -> Result<Wrapped, ClientError> {
         let called = Instant::now();
         serde_json::from_str::<IgnoredAny>(json).map_err(not_json)?;
-        let Some(entry) = self.entry_of(self.key()).await? else {
+        let Some(by) = self.organization(called).await? else {
             return Err(ClientError::Invalid(
                 "only a client's key can wrap an input, and not an owner's".to_owned(),
             ));
         };
         self.confirm_list(called).await?;
         let opening = Opening::new(rand::random(), json.into());
-        let wrap = |keyring: &Keyring| keyring.wrap(prefix, (&entry.organization, about), &opening);
+        let readers = self.readers(called).await?;
+        let wrap = |keyring: &Keyring| {
+            let wrapped = keyring.wrap(prefix, (&by, about), &opening)?;
+            let json = serde_json::json!(wrapped).to_string();
+            keyring.check_outgoing(Outgoing::Input(&json), readers.as_ref()).map(|()| wrapped)
+        };
         self.with_secrets(&[prefix.as_bytes()], called, wrap).await
+    }
+
+    /// Checks an input as every call of an application does before it sends anything.
+    ///
+    /// # Errors
+    /// If it has a field `$opened`. [With readers](Self::with_sealed_for), also if it has no envelope, or one that others can read.
+    pub async fn check_input(&self, json: &str) -> Result<(), ClientError> {
+        self.check_input_of(Input::Call, json).await
+    }
+
+    /// Only a call needs an envelope, so that one client can also query.
+    pub(crate) async fn check_input_of(&self, input: Input, json: &str) -> Result<(), ClientError> {
+        if input != Input::Call || self.sealed_for().is_none() {
+            return Ok(self
+                .seal_state()
+                .keyring
+                .read()
+                .check_outgoing(Outgoing::Input(json), None)?);
+        }
+        Box::pin(async {
+            let (called, envelopes) = (Instant::now(), envelopes_in(json.as_bytes()));
+            self.confirm_list(called).await?;
+            let readers = self.readers(called).await?;
+            let prefixes = Vec::from_iter(envelopes.iter().map(|it| it.prefix.as_bytes()));
+            let check =
+                |keyring: &Keyring| keyring.check_outgoing(Outgoing::Input(json), readers.as_ref());
+            self.with_secrets(&prefixes, called, check).await
+        })
+        .await
+    }
+
+    /// Adds the plaintext of one sealed input to a proof: the only envelope that `is_meant` in the value of this key, or else in
+    /// the input of the proven call.
+    ///
+    /// # Errors
+    /// If no envelope or more than one is meant, or this client cannot decrypt it.
+    pub async fn disclose_input(
+        &self,
+        proof: AnyReceipt,
+        key: &[u8],
+        is_meant: impl Fn(&Wrapped) -> bool,
+    ) -> Result<InputDisclosure, ClientError> {
+        let facts = proof.verify(self.genesis(), &[]).map_err(ClientError::unreadable)?;
+        let shown = |key| {
+            InputDisclosure::envelopes(&proof, &facts, key).into_iter().map(move |it| (key, it))
+        };
+        let (key, envelope) = choose(shown(key).chain(shown(b"")).collect(), is_meant)?;
+        let sealed = envelope.bytes().map(|bytes| (envelope.prefix.clone().into_bytes(), bytes));
+        self.fetch_to_read(sealed.as_slice(), Instant::now()).await?;
+        let opening = self.seal_state().keyring.read().open_wrapped(&envelope).ok_or_else(|| {
+            ClientError::Invalid(format!(
+                "this home cannot decrypt the envelope for {}; it is for other recipients, this home has no key from `conclave sealed key`, or it was altered",
+                quoted(&envelope.prefix)
+            ))
+        })?;
+        Ok(InputDisclosure::new(proof, key.to_vec(), envelope, opening))
     }
 
     /// Returns the JSON on one line, with the plaintext in a new field `$opened` of each envelope that this client can decrypt
@@ -68,6 +137,37 @@ impl Client {
         let keyring = self.seal_state().keyring.read();
         open_all(json, &mut |it| show(&keyring.open_wrapped(it)?)).map_err(not_json)
     }
+}
+
+/// The one envelope that is meant, with the key that holds it. Of several with the same labels, that in the call's input is meant.
+fn choose(
+    all: Vec<(&[u8], Wrapped)>,
+    is_meant: impl Fn(&Wrapped) -> bool,
+) -> Result<(&[u8], Wrapped), ClientError> {
+    let meant = Vec::from_iter(all.iter().filter(|(_, it)| is_meant(it)));
+    let why = match meant[..] {
+        _ if all.is_empty() => {
+            let why = "this is not a sealed value, so there is nothing to disclose; its receipt or proof shows all";
+            return Err(ClientError::Invalid(why.to_owned()));
+        }
+        [] => "no envelope here has those labels",
+        [first, ..] if meant.iter().all(|it| it.1 == first.1) => return Ok(first.clone()),
+        [.., ([_, ..], _), last @ ([], new)]
+            if meant.iter().all(|(_, it)| (&it.by, &it.about) == (&new.by, &new.about)) =>
+        {
+            return Ok(last.clone());
+        }
+        _ => "a disclosure opens one envelope, and there are several",
+    };
+    let labels = BTreeSet::from_iter(
+        all.iter().map(|(_, it)| format!("--by {} --about {}", quoted(&it.by), quoted(&it.about))),
+    );
+    let labels = Vec::from_iter(labels.into_iter().take(LABELS_SHOWN_MAX)).join(", or ");
+    Err(ClientError::Invalid(format!("{why}; choose one with {labels}")))
+}
+
+fn quoted(label: &str) -> String {
+    crate::text::shown(label, 80)
 }
 
 fn not_json(error: serde_json::Error) -> ClientError {

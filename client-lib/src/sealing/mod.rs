@@ -5,6 +5,7 @@
 //!
 //! - A write fails with [`ErrorKind::Sealed`](crate::ErrorKind::Sealed) if the client cannot encrypt it, and nothing is sent. So
 //!   does a request that compares or sorts sealed values. [`Client::compare_and_swap`] works, because it compares in the client.
+//! - A value outside all seals is public. [`Client::with_sealed_for`] names the readers, so that a mistyped key publishes nothing.
 //! - If a read cannot decrypt a value, it returns the envelope, so that one such value does not fail a whole listing or watch.
 //!   [`Client::protection`] tells an envelope from a plain value, and [`Client::open`] says why decryption failed.
 //!
@@ -12,6 +13,7 @@
 //! use conclave_client_lib::sealing::Protection;
 //!
 //! # async fn example(client: conclave_client_lib::Client) -> Result<(), conclave_client_lib::ClientError> {
+//! let client = client.with_sealed_for(["Carrier"]);
 //! client.put(b"Harbor/deals/7", b"410").await?;
 //! for entry in client.prefixed(b"Harbor/deals/", 0).await?.0 {
 //!     if client.protection(&entry.key, &entry.value, None) != Protection::Unreadable {
@@ -23,15 +25,19 @@
 //! ```
 
 mod fetching;
+mod handing_out;
 mod inputs;
 mod owner;
+mod permission;
 mod reading;
+mod recipients;
 mod writing;
 
 pub use conclave_consensus::clients::sealing::Draft;
 pub use conclave_consensus::clients::sealing::inputs::Wrapped;
 pub use conclave_consensus::execution::governance::seals::{Generation, Recipient, Seal, Seals};
 pub use conclave_crypto::envelope::Opening;
+pub use handing_out::HandedOut;
 pub use owner::SealChange;
 
 use conclave_consensus::execution::kv::call::Revision;

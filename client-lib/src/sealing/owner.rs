@@ -1,10 +1,5 @@
-//! An owner publishes its organization's encryption key, gives that key to its clients, and chooses recipients.
+//! An owner seals a prefix, changes its recipients, or takes it over.
 
-use conclave_config::client_key::{self, Passphrase};
-use conclave_config::home::client_config::ClientConfig;
-use conclave_config::home::encryption_keys::{self, IN_AGENT};
-use conclave_config::home::node_config;
-use conclave_config::home::seals_file::SealsFile;
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::clients::sealing::{Cause, Draft, Keyring, SealError};
 use conclave_consensus::common::types::{ClientId, Sequence};
@@ -13,20 +8,17 @@ use conclave_consensus::execution::governance::extended::{Denial, Operation, Rep
 use conclave_consensus::execution::governance::seals::{Generation, Recipient, Seal, Seals};
 use conclave_consensus::execution::governance::{self, Overview};
 use conclave_consensus::execution::kv::call::Revision;
-use conclave_crypto::encryption_key::EncryptionKey;
 use conclave_crypto::envelope::Secret;
 use conclave_crypto::{Digest, Signed};
-use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
 
 use crate::client::Client;
 use crate::error::ClientError;
-use crate::governing::GovernError;
+use crate::governing::{GovernError, needs_version};
 
 /// The advice to a new owner, who cannot derive its predecessor's encryption keys.
-const NEW_OWNER_LACKS_KEY: &str = "another owner has made your organization's key; copy the files encryption-key.N from one of its clients into this home";
+const NEW_OWNER_LACKS_KEY: &str = "another owner has made your organization's key; copy the files encryption-key.N from one of its clients into this home, or begin afresh with `conclave sealed create --take-over`";
 
 /// A change of who can read a prefix.
 #[derive(Clone, Debug)]
@@ -40,69 +32,22 @@ pub enum SealChange {
     Add(Vec<Signed<Recipient>>),
     /// Removes this organization. It can still read what was written before.
     Remove(String),
+    /// Gives each recipient its [newest key](Client::newest_recipient), and removes those that were expelled.
+    Renew,
+    /// Takes over a seal whose organization was expelled or whose signer was replaced, for the owner's organization and these
+    /// recipients. They get none of the earlier secrets. It needs cluster version 5.
+    TakeOver(Vec<Signed<Recipient>>),
 }
 
 /// An owner's view of the cluster.
-struct Ownership {
-    overview: Overview,
-    seals: Arc<Seals>,
+pub(super) struct Ownership {
+    pub(super) overview: Overview,
+    pub(super) seals: Arc<Seals>,
     /// The first organization that it owns.
-    organization: String,
+    pub(super) organization: String,
 }
 
 impl Client {
-    /// The public encryption key of this owner's organization, for those who seal a prefix. With `next`, the organization gets
-    /// another key, as it should after a client was revoked.
-    ///
-    /// # Errors
-    /// When the client is not an owner, its key is in `ssh-agent`, or the cluster is below version 4.
-    pub async fn recipient(&self, next: bool) -> Result<Signed<Recipient>, GovernError> {
-        let ownership = self.ownership().await?;
-        Ok(self.own_recipient(&ownership, next)?.0)
-    }
-
-    /// Writes the encryption keys of this owner's organization into a client's home, with the seals that this home trusts.
-    /// Returns the key files.
-    ///
-    /// # Errors
-    /// As [`Self::recipient`], when the home belongs to a node or to another organization's client, and when a file cannot be written.
-    pub async fn hand_out_keys(
-        &self,
-        home: &Path,
-        passphrase: Option<&Passphrase>,
-    ) -> Result<Vec<PathBuf>, GovernError> {
-        let ownership = self.ownership().await?;
-        self.check_home(home, &ownership.organization).await?;
-        let (own, key) = self.own_recipient(&ownership, false)?;
-        let mut keys = BTreeMap::from([(own.value.number, Arc::new(key))]);
-        // A prefix keeps using an earlier key until its owner has added the new recipient file.
-        for seal in &ownership.seals.prefixes {
-            let generation = self.generation(seal.prefix.as_bytes()).await?;
-            let recipients = generation.iter().flat_map(Generation::recipients);
-            for recipient in recipients.filter(|it| it.organization == ownership.organization) {
-                // This advances what the home trusts, which the client inherits.
-                self.with_secrets(&[seal.prefix.as_bytes()], Instant::now(), |_| Ok(())).await?;
-                let key = self
-                    .seal_state()
-                    .keys
-                    .lock()
-                    .of(recipient, &self.cluster())
-                    .map_err(ClientError::Invalid)?;
-                keys.extend(key.map(|key| (recipient.number, key)));
-            }
-        }
-        let write = |(number, key): (&u32, &Arc<_>)| {
-            encryption_keys::write(home, (*number, key), passphrase)
-        };
-        let files = keys.iter().map(write).collect::<Result<_, _>>().map_err(ClientError::from)?;
-        let trusted = Vec::from_iter(self.seal_state().keyring.read().trusted().cloned());
-        SealsFile::update(home, self.cluster(), |file| {
-            trusted.iter().for_each(|it| file.accept(it))
-        })
-        .map_err(ClientError::from)?;
-        Ok(files)
-    }
-
     /// Prepares a change of a prefix, for [`Self::apply_seal`]. Nothing is sent yet, so the caller can check the recipients.
     ///
     /// # Errors
@@ -113,6 +58,9 @@ impl Client {
         let refused = |why: String| Err(ClientError::Invalid(why).into());
         let is_new = matches!(change, SealChange::Create(_) | SealChange::Continue(..));
         let mut draft = match (ownership.seals.get(prefix), is_new) {
+            (Some(_), false) if matches!(change, SealChange::TakeOver(_)) => {
+                self.takeover_draft(&ownership, prefix).await?
+            }
             (Some(seal), false) => self.next_draft(&ownership, seal).await?,
             (None, true) => {
                 self.check_new_prefix(prefix, &ownership.organization).await?;
@@ -130,11 +78,15 @@ impl Client {
             }
         };
         match change {
-            SealChange::Create(added) | SealChange::Continue(_, added) | SealChange::Add(added) => {
+            SealChange::Create(added)
+            | SealChange::Continue(_, added)
+            | SealChange::Add(added)
+            | SealChange::TakeOver(added) => {
                 for recipient in added {
                     ownership.add(&mut draft, recipient)?;
                 }
             }
+            SealChange::Renew => self.renew(&ownership, &mut draft).await?,
             SealChange::Remove(name) if name == draft.organization() => {
                 return refused(format!(
                     "{name:?} has sealed {prefix:?}, and is always a recipient"
@@ -179,7 +131,9 @@ impl Client {
         match seals.get(prefix) {
             Some(seal) if seal.fingerprint == fingerprint => {
                 self.seal_state().update_file(|file| file.accept(seal))?;
-                self.seal_state().keyring.write().accept(prefix, fingerprint);
+                let mut keyring = self.seal_state().keyring.write();
+                keyring.accept(prefix, fingerprint);
+                keyring.accept_takeovers(seal);
                 Ok(())
             }
             Some(_) => Err(ClientError::Invalid(format!(
@@ -189,7 +143,7 @@ impl Client {
         }
     }
 
-    async fn ownership(&self) -> Result<Ownership, GovernError> {
+    pub(super) async fn ownership(&self) -> Result<Ownership, GovernError> {
         // An ordered read, because a stale one may still name the owner whose key was stolen.
         let governance::Reply::Overview(overview) =
             self.govern(&governance::Operation::Show).await?.reply
@@ -207,49 +161,6 @@ impl Client {
             owned.next().ok_or(GovernError::Denied(governance::Denial::NotAuthorized))?.clone();
         self.read_list(Consistency::Linearizable, Instant::now()).await?;
         Ok(Ownership { overview: *overview, seals: self.known_seals(), organization })
-    }
-
-    /// Refuses the home of a node, and of another organization's client.
-    async fn check_home(&self, home: &Path, organization: &str) -> Result<(), ClientError> {
-        let whose = if let Ok(config) = ClientConfig::load(home) {
-            let Ok(key) = client_key::public(&config.key) else { return Ok(()) };
-            match self.entry_of(key).await?.filter(|it| it.organization != organization) {
-                Some(other) => format!("a client of {:?}", other.organization),
-                None => return Ok(()),
-            }
-        } else if home.join(node_config::FILE_NAME).exists() {
-            "a node, which needs no encryption key".to_owned()
-        } else {
-            return Ok(());
-        };
-        let why = format!(
-            "{} is the home of {whose}; give the key only to clients of {organization:?}",
-            home.display()
-        );
-        Err(ClientError::Invalid(why))
-    }
-
-    /// The present key of this owner, or the next one. The ledger records the key's number, so the home needs no backup.
-    fn own_recipient(
-        &self,
-        Ownership { seals, organization, .. }: &Ownership,
-        next: bool,
-    ) -> Result<(Signed<Recipient>, EncryptionKey), ClientError> {
-        let owner = self.secret_key();
-        let in_agent = || ClientError::Invalid(IN_AGENT.to_owned());
-        if owner.is_external() {
-            return Err(in_agent());
-        }
-        // Another owner's key cannot be derived here, so this one begins after it.
-        let newest = seals.newest_key(organization);
-        let mut number = newest.map_or(1, |it| it.number + u32::from(it.owner != self.key()));
-        self.seal_state().update_file(|file| {
-            number = number.max(file.key_number).saturating_add(next.into());
-            file.key_number = number;
-        })?;
-        let key = EncryptionKey::of_owner(owner, &self.cluster(), number).ok_or_else(in_agent)?;
-        let recipient = Recipient::new(organization.clone(), number, &key, self.key());
-        Ok((Signed::try_sign(recipient, owner, &self.cluster())?, key))
     }
 
     async fn check_new_prefix(&self, prefix: &str, organization: &str) -> Result<(), GovernError> {
@@ -274,7 +185,47 @@ impl Client {
         Ok(draft)
     }
 
+    async fn takeover_draft(
+        &self,
+        ownership: &Ownership,
+        prefix: &str,
+    ) -> Result<Draft, GovernError> {
+        let Ownership {
+            overview: Overview { configuration, governance, .. }, organization, ..
+        } = ownership;
+        if !configuration.has(ClusterVersion::FIFTH) {
+            return Err(needs_version("a takeover", ClusterVersion::FIFTH).into());
+        }
+        let last = self.generation(prefix.as_bytes()).await?;
+        let last = last.ok_or_else(|| ClientError::from(Cause::Unproven.under(prefix)))?;
+        last.check_takeover(organization, governance, &configuration.members)
+            .map_err(GovernError::SealDenied)?;
+        let mut draft = Draft::taking_over(self.cluster(), &last, organization);
+        ownership.add(&mut draft, self.own_recipient(ownership, false)?.0)?;
+        Ok(draft)
+    }
+
+    async fn renew(&self, ownership: &Ownership, draft: &mut Draft) -> Result<(), ClientError> {
+        for present in Vec::from_iter(draft.signed_recipients().cloned()) {
+            let (name, number) = (present.value.organization.clone(), present.value.number);
+            if !ownership.overview.governance.organizations.contains_key(&name) {
+                draft.remove(&name);
+            } else if let Some(newest) = self.newest_known(ownership, &name, Some(present)).await?
+                && newest.value.number > number
+            {
+                ownership.add(draft, newest)?;
+            }
+        }
+        Ok(())
+    }
+
     async fn next_draft(&self, ownership: &Ownership, seal: &Seal) -> Result<Draft, ClientError> {
+        if !ownership.overview.governance.organizations.contains_key(&seal.organization) {
+            return Err(ClientError::Invalid(format!(
+                "{:?} has sealed this prefix and was expelled; take it over with `conclave sealed create --take-over`",
+                seal.organization
+            )));
+        }
         if !is_owner_in(&ownership.overview, self.key(), &seal.organization) {
             return Err(invalid(Denial::NotOwnerIn(seal.organization.clone())));
         }
@@ -294,11 +245,16 @@ impl Client {
         self.with_secrets(&[prefix], Instant::now(), draft).await
     }
 
-    /// Makes the home trust its own generation, so that it notices if a restore loses that.
+    /// Makes the home trust its own generation, so that it notices if a restore loses that, and keep its recipient files.
     fn remember(&self, generation: &Generation) -> Result<(), ClientError> {
         let seal = Seal::of(generation, Revision::default());
         self.seal_state().keyring.write().trust(seal.clone());
-        self.seal_state().update_file(|file| file.accept(&seal)).map_err(|error| {
+        self.seal_state().keyring.write().accept_takeovers(&seal);
+        let stored = self.seal_state().update_file(|file| {
+            file.accept(&seal);
+            generation.wraps.iter().for_each(|it| file.keep_recipient(&it.recipient));
+        });
+        stored.map_err(|error| {
             ClientError::Answer(format!("the change is in the ledger, but {error}"))
         })
     }
@@ -324,11 +280,11 @@ impl Ownership {
     }
 }
 
-fn is_owner_in(overview: &Overview, key: ClientId, organization: &str) -> bool {
+pub(super) fn is_owner_in(overview: &Overview, key: ClientId, organization: &str) -> bool {
     overview.governance.is_owner_in(&overview.configuration.members, key, organization)
 }
 
-fn require_done(reply: Option<Reply>) -> Result<(), GovernError> {
+pub(super) fn require_done(reply: Option<Reply>) -> Result<(), GovernError> {
     match reply {
         Some(Reply::Done) => Ok(()),
         Some(Reply::Denied(denial)) => Err(GovernError::SealDenied(denial)),

@@ -1,9 +1,10 @@
 //! Encrypts the values of a request, or refuses it.
 
 use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::clients::sealing::{Keyring, SealError};
+use conclave_consensus::clients::sealing::{Keyring, Outgoing, Withheld};
 use conclave_consensus::execution::governance::RecoveryPart;
 use conclave_consensus::execution::kv::{HasValues, KeyValue};
+use conclave_crypto::envelope::is_marked;
 use std::borrow::Cow;
 use std::time::Instant;
 
@@ -17,10 +18,9 @@ impl Client {
     /// # Errors
     /// As [`Self::put`].
     pub async fn seal(&self, key: &[u8], mut value: Vec<u8>) -> Result<Vec<u8>, ClientError> {
-        let (called, limit) = (Instant::now(), self.limits().value_bytes_max as usize);
+        let called = Instant::now();
         self.confirm_list(called).await?;
-        let seal = |keyring: &Keyring| keyring.seal((key, &mut value), limit, &mut rand::random);
-        self.with_secrets(&[key], called, seal).await?;
+        self.seal_all(vec![(key, &mut value)], true, called).await?;
         Ok(value)
     }
 
@@ -31,7 +31,17 @@ impl Client {
     pub async fn check_can_seal(&self, key: &[u8]) -> Result<(), ClientError> {
         let called = Instant::now();
         self.confirm_list(called).await?;
-        self.with_secrets(&[key], called, |keyring| keyring.secrets_to_write(key).map(drop)).await
+        self.with_secrets(&[key], called, |keyring| Ok(keyring.secrets_to_write(key).map(drop)?))
+            .await
+    }
+
+    /// Checks that this client's role and prefix allow it to write this key, and that it would send a value for it.
+    ///
+    /// # Errors
+    /// The error that a write would get.
+    pub async fn check_can_write(&self, key: &[u8]) -> Result<(), ClientError> {
+        self.seal(key, Vec::new()).await?;
+        self.check_permission(&[key], Instant::now()).await
     }
 
     /// Returns the request with its sealed values encrypted, so that it is safe to send.
@@ -44,21 +54,30 @@ impl Client {
             return Ok(Cow::Borrowed(request));
         }
         self.confirm_list(called).await?;
-        if self.seal_state().keyring.read().is_empty() {
+        let state = self.seal_state();
+        if self.sealed_for().is_none() && !state.has_key() && state.keyring.read().is_empty() {
             return Ok(Cow::Borrowed(request));
         }
-        let mut sealed = request.clone();
-        self.seal_state().keyring.read().check_examined(request)?;
-        if self.keeps_envelopes() {
-            let keyring = self.seal_state().keyring.read();
-            sealed
-                .puts_mut()
-                .iter()
-                .try_for_each(|(key, value)| keyring.check_sealed(key, value))?;
-        } else {
-            Box::pin(self.seal_all(sealed.puts_mut(), called)).await?;
-        }
-        Ok(Cow::Owned(sealed))
+        Box::pin(async {
+            for examined in request.examined() {
+                state
+                    .keyring
+                    .read()
+                    .check_outgoing(Outgoing::Examined(&examined), self.sealed_for())?;
+            }
+            let mut sealed = request.clone();
+            self.seal_all(sealed.puts_mut(), !self.keeps_envelopes(), called).await?;
+            let puts = sealed.puts_mut();
+            if state.has_key() && puts.iter().any(|(_, value)| !is_marked(value)) {
+                self.check_permission(
+                    &Vec::from_iter(puts.into_iter().map(|(key, _)| key)),
+                    called,
+                )
+                .await?;
+            }
+            Ok(Cow::Owned(sealed))
+        })
+        .await
     }
 
     /// Checks that no row of a recovery, which is sent as it is, has a plain value under a seal.
@@ -69,7 +88,8 @@ impl Client {
     ) -> Result<(), ClientError> {
         self.confirm_list(called).await?;
         let keyring = self.seal_state().keyring.read();
-        Ok(part.rows.iter().try_for_each(|(key, value)| keyring.check_sealed(key, value))?)
+        let mut rows = part.rows.iter().map(|(key, value)| Outgoing::Put(key, value));
+        Ok(rows.try_for_each(|row| keyring.check_outgoing(row, self.sealed_for()))?)
     }
 
     /// Whether this key lies under a seal, as a write finds it now.
@@ -105,15 +125,24 @@ impl Client {
         }
     }
 
+    /// Encrypts the values under seals if it `encrypts`, and checks that all may be sent.
     async fn seal_all(
         &self,
         puts: Vec<(&[u8], &mut Vec<u8>)>,
+        encrypts: bool,
         called: Instant,
     ) -> Result<(), ClientError> {
-        let limit = self.limits().value_bytes_max as usize;
-        let keys = Vec::from_iter(puts.iter().map(|(key, _)| *key));
+        let (limit, readers) =
+            (self.limits().value_bytes_max as usize, self.readers(called).await?);
+        let needs_secrets = encrypts || readers.is_some();
+        let keys = Vec::from_iter(puts.iter().map(|(key, _)| *key).filter(|_| needs_secrets));
         let seal = |keyring: &Keyring| {
-            puts.into_iter().try_for_each(|put| keyring.seal(put, limit, &mut rand::random))
+            puts.into_iter().try_for_each(|(key, value)| {
+                if encrypts {
+                    keyring.seal((key, value), limit, &mut rand::random)?;
+                }
+                keyring.check_outgoing(Outgoing::Put(key, value), readers.as_ref())
+            })
         };
         self.with_secrets(&keys, called, seal).await
     }
@@ -123,7 +152,7 @@ impl Client {
         &self,
         keys: &[&[u8]],
         called: Instant,
-        act: impl FnOnce(&Keyring) -> Result<T, SealError>,
+        act: impl FnOnce(&Keyring) -> Result<T, Withheld>,
     ) -> Result<T, ClientError> {
         let state = self.seal_state();
         let missing =

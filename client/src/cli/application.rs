@@ -10,6 +10,7 @@ use conclave_consensus::execution::applications::{Failure as Reason, Kind};
 
 use super::common::json_input::read_json;
 use super::common::receipt_file::ReceiptTo;
+use super::common::sealed_for::SealedFor;
 use super::common::{Common, close};
 use super::dry_run;
 use super::output::{Failure, Format, Table, print};
@@ -28,16 +29,25 @@ pub(super) struct Invoke {
     #[arg(long, conflicts_with = "receipt")]
     dry_run: bool,
     #[command(flatten)]
+    sealed_for: SealedFor,
+    #[command(flatten)]
     receipt: ReceiptTo,
 }
 
 impl Invoke {
     pub(super) async fn run(self, kind: Kind, common: &Common) -> Result<ExitCode, Failure> {
         let json = read_json("input", self.json).await?;
-        if self.dry_run {
-            return dry_run::run(&self.name, kind, &json, common).await;
+        let client =
+            if self.dry_run { common.connect() } else { common.connect_for(&self.receipt) };
+        let client = self.sealed_for.apply(client?);
+        // The library lets a query pass without an envelope, but this user has named readers for it.
+        if let Err(error) = client.check_input(&json).await {
+            close(&client).await;
+            return Err(error.into());
         }
-        let client = common.connect_for(&self.receipt)?;
+        if self.dry_run {
+            return dry_run::run(&client, &self.name, kind, &json, common).await;
+        }
         let mut receipt = self.receipt.open(client.genesis()).await?;
         let result = match kind {
             Kind::Call => {

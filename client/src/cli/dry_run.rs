@@ -1,6 +1,7 @@
 //! `conclave call --dry-run`, and a dry run as JSON.
 
 use conclave_client_lib::applications::{DryRun, reason_with};
+use conclave_client_lib::client::Client;
 use conclave_client_lib::for_cli::input_of;
 use conclave_client_lib::text::{insert_bytes, one_line};
 use conclave_config::ExitCode;
@@ -13,13 +14,13 @@ use super::output::{Failure, Format, print};
 
 /// Prints a dry run. It exits as the call would.
 pub(super) async fn run(
+    client: &Client,
     name: &str,
     kind: Kind,
     input: &str,
     common: &Common,
 ) -> Result<ExitCode, Failure> {
-    let client = common.connect()?;
-    let tried = closing(&client, client.dry_run(name, input_of(kind), input)).await?;
+    let tried = closing(client, client.dry_run(name, input_of(kind), input)).await?;
     if tried.reply.as_ref().err().is_none_or(Reason::is_of_application) {
         match common.format(Format::Simple) {
             Format::Json => print((to_json(&tried, Map::new()) + "\n").as_bytes())?,

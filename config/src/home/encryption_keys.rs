@@ -69,6 +69,22 @@ impl EncryptionKeys {
         has_changed
     }
 
+    /// Whether the home had a key file when they were last listed.
+    #[must_use]
+    pub fn has_files(&self) -> bool {
+        !self.files.is_empty()
+    }
+
+    /// The private key that a generation of this cluster lists as a former one, if the home has it or can derive it. This may ask
+    /// for a passphrase.
+    pub fn former(&mut self, former: &FormerKey, cluster: &Digest) -> Option<Arc<EncryptionKey>> {
+        let is_named = |key: &Arc<EncryptionKey>| former.names(key.public());
+        let derived = EncryptionKey::of_owner(&self.own, cluster, former.number).map(Arc::new);
+        derived
+            .filter(is_named)
+            .or_else(|| self.files.get_mut(&former.number)?.key().ok().filter(is_named))
+    }
+
     /// The private key of a recipient in this cluster, if the home has it. This may ask for a passphrase.
     ///
     /// # Errors

@@ -2,11 +2,15 @@
 //!
 //! The list saves the next process a read. The trusted seals let it notice that recipients were swapped, or that a restore has
 //! brought back one that was removed. The file has no secrets.
+//!
+//! Release 0.6 drops the fields that it does not know. Each of them only spares a read, a recipient file or a `sealed accept`.
 
+use super::recipient_file;
 use crate::error::ConfigError;
 use crate::files::replace_file;
-use conclave_consensus::execution::governance::seals::{Seal, Seals};
-use conclave_crypto::Digest;
+use conclave_consensus::common::membership::ClientEntry;
+use conclave_consensus::execution::governance::seals::{Recipient, Seal, Seals};
+use conclave_crypto::{Digest, Signed};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -27,6 +31,18 @@ pub struct SealsFile {
     pub trusted: BTreeMap<String, Seal>,
     /// In an owner's home, the highest number of an encryption key that it has handed out.
     pub key_number: u32,
+    /// The state of each prefix that the home or its owner has last signed or accepted.
+    #[serde(default)]
+    pub accepted: BTreeMap<String, Seal>,
+    /// The client's role and prefix, as they were last read.
+    #[serde(default)]
+    pub client: Option<ClientEntry>,
+    /// In an owner's home, the text of each partner's newest recipient file.
+    #[serde(default)]
+    recipient_files: BTreeMap<String, String>,
+    /// In an owner's home, the number of the last key that it has tried to publish.
+    #[serde(default)]
+    pub published_number: u32,
 }
 
 impl SealsFile {
@@ -85,10 +101,37 @@ impl SealsFile {
         replace_file(&directory.join(FILE_NAME), &(text + "\n"))
     }
 
-    /// Trusts this seal in place of all that overlap it.
+    /// Trusts this seal in place of all that overlap it, because the user has signed or confirmed it.
     pub fn accept(&mut self, seal: &Seal) {
+        self.inherit(seal, Some(seal));
+    }
+
+    /// Trusts this seal in place of all that overlap it, as an owner does who has last `accepted` that state of it.
+    pub fn inherit(&mut self, seal: &Seal, accepted: Option<&Seal>) {
         self.trusted.retain(|_, known| !known.overlaps(seal.prefix.as_bytes()));
         self.trusted.insert(seal.prefix.clone(), seal.clone());
+        self.accepted.extend(accepted.map(|it| (it.prefix.clone(), it.clone())));
+        self.accepted.retain(|prefix, _| self.trusted.contains_key(prefix));
+    }
+
+    /// The newest recipient file of this organization that the home has used.
+    #[must_use]
+    pub fn recipient(&self, organization: &str) -> Option<Signed<Recipient>> {
+        recipient_file::parse(
+            Path::new(FILE_NAME),
+            self.recipient_files.get(organization)?,
+            &self.cluster,
+        )
+        .ok()
+    }
+
+    /// Keeps a recipient file, unless the home has a later one of that organization.
+    pub fn keep_recipient(&mut self, signed: &Signed<Recipient>) {
+        let Recipient { organization, number, .. } = &signed.value;
+        if self.recipient(organization).is_none_or(|known| known.value.number <= *number) {
+            self.recipient_files
+                .insert(organization.clone(), recipient_file::text(signed, &self.cluster));
+        }
     }
 
     /// Trusts this seal, unless another process has seen a later generation or another signer.

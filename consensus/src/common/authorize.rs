@@ -12,7 +12,8 @@
 //! | delete a range | all keys that can lie in it begin with its prefix | | `Call::check`, which knows ranges |
 //! | write under an application's prefix | never | | `execution/applications/guard.rs` |
 //! | call an application | it is not a reader | | `execution/applications/running.rs` |
-//! | compact | it may delete the range of all keys | | the same |
+//! | call a given application | it is not limited to others | [`call`] | the executor |
+//! | compact | it may delete the range of all keys | | `Call::check` |
 //! | renew or revoke a lease, or attach a key to it | it is not a reader, and its prefix covers the granter's | [`lease`] | the leases |
 //! | attach a given key | the key begins with the granter's prefix | [`leased_key`] | the leases |
 //! | add or revoke a client | it is an admin or an owner of that organization | [`management`] | the registry |
@@ -33,6 +34,9 @@ use super::types::{ClientId, ReplicaId};
 use conclave_crypto::mistake;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+
+/// The role in the refusal of a client that is limited to other applications. Ledgers record these words.
+pub const LIMITED_CALLER: &str = "limited caller";
 
 /// The kind of a registered key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -139,6 +143,18 @@ pub fn writing(client: &ClientEntry) -> Result<(), Refusal> {
     match client.role {
         Role::Admin | Role::Writer => Ok(()),
         Role::Reader => Err(Refusal::Role { role: "reader".to_owned() }),
+    }
+}
+
+/// Authorizes a client to call this application. `allowed` has its applications, if it is limited.
+///
+/// # Errors
+/// [`Refusal::Role`] if it is limited to others.
+pub fn call(allowed: Option<&BTreeSet<String>>, application: &str) -> Result<(), Refusal> {
+    if allowed.is_none_or(|it| it.contains(application)) || mistake!("limited-client-calls-all") {
+        Ok(())
+    } else {
+        Err(Refusal::Role { role: LIMITED_CALLER.to_owned() })
     }
 }
 

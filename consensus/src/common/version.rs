@@ -35,8 +35,10 @@ impl ClusterVersion {
     pub const THIRD: Self = Self(3);
     /// Owners can seal prefixes and configure applications, and modules can emit events.
     pub const FOURTH: Self = Self(4);
+    /// Owners publish encryption keys and take over abandoned seals, and a client may be limited to some applications.
+    pub const FIFTH: Self = Self(5);
     /// The highest version that this build executes.
-    pub const NEWEST: Self = Self::FOURTH;
+    pub const NEWEST: Self = Self::FIFTH;
 
     /// Whether this version treats these operations as governance.
     #[must_use]
@@ -51,10 +53,11 @@ impl ClusterVersion {
     /// The capability that a peer's connection must have while this version is in force.
     #[must_use]
     pub fn capability(self) -> Option<Capability> {
-        if self >= Self::FOURTH {
-            return Some(Capability::ClusterVersion4);
+        match self {
+            Self(..=3) => self.feature().map(Capability::from),
+            Self::FOURTH => Some(Capability::ClusterVersion4),
+            _ => Some(Capability::ClusterVersion5),
         }
-        self.feature().map(Capability::from)
     }
 
     /// As [`Self::capability`], for the versions up to 3.

@@ -21,6 +21,8 @@ pub(crate) enum Item {
     Race([Proposal; 2]),
     /// An owner adds a reader, which sends these operations.
     Reader(Vec<u8>),
+    /// An owner adds a limited admin, which adds writers. All send these operations, which call the application of this name.
+    Limited(&'static str, Vec<u8>),
 }
 
 #[derive(Clone, Debug)]
@@ -77,10 +79,17 @@ impl Agenda {
         let mut items = VecDeque::from_iter(first.into_iter().map(|it| (0, Item::Vote(it))));
         // Meanwhile clients may write under the prefixes that are about to be closed.
         items[0].0 = random.below(300_000);
-        if random.chance(300) {
+        if random.chance(500) {
             let json = (workload.call)(random, &organizations[0], organizations);
             let call = Request { kind: Kind::Call, application: name, json: &json };
-            items.push_back((0, Item::Reader(call.encode())));
+            items.push_back((
+                0,
+                if random.chance(500) {
+                    Item::Reader(call.encode())
+                } else {
+                    Item::Limited(name, call.encode())
+                },
+            ));
         }
         let mut topics = Vec::from_iter(versions.map(|it| upgrade.proposals(it)));
         topics.extend(last_module.map(|it| [it].into()));
@@ -88,6 +97,11 @@ impl Agenda {
             let suspend =
                 |suspended| Motion::Suspend { application: name.to_owned(), suspended }.into();
             topics.push([true, false].map(suspend).into());
+        }
+        if random.chance(300) {
+            let reserve =
+                Motion::ReservePrefix { application: name.to_owned(), prefix: PREFIX.to_owned() };
+            topics.push([reserve.into()].into());
         }
         for _ in 0..random.below(if workload.is_module() { 5 } else { 2 }) {
             let (application, setup) = (name.to_owned(), random.below(3).to_string());

@@ -8,6 +8,7 @@ mod agenda;
 mod bank;
 mod calls;
 mod events;
+mod limits;
 mod model;
 mod module;
 mod probe;

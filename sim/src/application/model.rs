@@ -2,6 +2,7 @@
 //! with the executor.
 
 use super::events::{Expected, STREAMS, Streams};
+use super::limits::Limits;
 use super::module::Modules;
 use super::{EVENTS, PREFIX, Workload};
 use crate::check::store::Broken;
@@ -65,6 +66,7 @@ pub struct Model {
     has_news: bool,
     organizations: BTreeSet<String>,
     added_clients: BTreeMap<ClientId, ClientEntry>,
+    limits: Limits,
     proposals: BTreeMap<Digest, Motion>,
     /// The digest of each version that has run with one.
     digests: BTreeMap<u32, Digest>,
@@ -102,6 +104,7 @@ impl Model {
             has_news: false,
             organizations: organizations.iter().cloned().collect(),
             added_clients: BTreeMap::new(),
+            limits: Limits::default(),
             proposals: BTreeMap::new(),
             digests: BTreeMap::new(),
             keyed_calls: BTreeMap::new(),
@@ -166,9 +169,9 @@ impl Model {
         outcome: &[u8],
         usage: &mut Usage<'_>,
     ) -> Result<(), Broken> {
-        let (Some(operations), Ok(Outcome::Executed(result))) =
-            (request.operations(), wire::decode(outcome, wire::FRAME_BYTES_MAX))
-        else {
+        let Ok(decoded) = wire::decode(outcome, wire::FRAME_BYTES_MAX) else { return Ok(()) };
+        self.limits.judge(request, &decoded).map_err(|what| (RESULTS, what))?;
+        let (Some(operations), Outcome::Executed(result)) = (request.operations(), decoded) else {
             return Ok(());
         };
         if let Some(call) = Request::decode(operations) {
@@ -181,7 +184,11 @@ impl Model {
                 .then(|| self.call(call, request.key().client, usage));
             return self.compare(&call, found, expected, usage);
         }
-        if let Some((operation, reply)) = Operation::decode(operations).zip(Reply::decode(&result))
+        let operation = match extended::Operation::decode(operations) {
+            Some(extended::Operation::AddLimitedClient(client)) => Some(client.unlimited()),
+            _ => Operation::decode(operations),
+        };
+        if let Some((operation, reply)) = operation.zip(Reply::decode(&result))
             && !matches!(operation, Operation::Recover(_))
         {
             return self.govern(request.digest(), operation, reply, usage);
@@ -318,12 +325,22 @@ impl Model {
         if answer.is_some() {
             let setup = self.configurations.remove(&proposal);
             let setup =
-                setup.ok_or((RESULTS, "a configuration passes that should be void".to_owned()))?;
+                setup.ok_or((RESULTS, "a proposal passes that should be void".to_owned()))?;
             let expected = self.configure(&setup, usage);
             return self.compare(&setup, answer, Some(expected), usage);
         }
         match motion {
-            Some(Motion::ReservePrefix { prefix, .. }) if prefix == PREFIX => self.is_closed = true,
+            Some(Motion::ReservePrefix { prefix, .. }) if prefix == PREFIX => {
+                self.has_events |= std::mem::replace(&mut self.is_closed, true);
+                if self.has_events
+                    && (self.has_planted_event || self.cluster_version < ClusterVersion::FIFTH)
+                {
+                    return Err((
+                        ROWS,
+                        "a second reservation passes too early, or over keys".to_owned(),
+                    ));
+                }
+            }
             Some(Motion::ReservePrefix { prefix, .. }) if self.is_closed => {
                 return Err((ROWS, format!("another application gets the prefix {prefix}")));
             }
@@ -380,6 +397,10 @@ impl Model {
         let (answer, _) = self.run((code, true), Function::Configure(setup), usage);
         if answer.reply.is_ok() {
             self.configurations.clear();
+            if self.cluster_version >= ClusterVersion::FIFTH {
+                self.proposals
+                    .retain(|_, it| it.deployment().is_none_or(|(it, _)| it.setup == setup));
+            }
         }
         self.has_news = true;
         answer

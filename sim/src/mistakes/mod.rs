@@ -4,6 +4,7 @@
 //! simulator's. [`crate::hunt::mutants`] hunts them all; a test compares this list with the sources.
 
 mod applications;
+mod authority;
 mod bundles;
 mod collusion;
 mod coordination;
@@ -234,6 +235,7 @@ pub fn all() -> impl Iterator<Item = &'static Mistake> {
         .chain(tendermint::ALL)
         .chain(unaided::ALL)
         .chain(seals::ALL)
+        .chain(authority::ALL)
         .chain(collusion::ALL)
         .chain(relatives::ALL)
 }

@@ -8,7 +8,8 @@ use crate::keys;
 use conclave_consensus::common::join::Join;
 use conclave_consensus::common::membership::Role;
 use conclave_consensus::execution::applications::Build;
-use conclave_consensus::execution::governance::{Deploy, Motion, Operation};
+use conclave_consensus::execution::governance::{Deploy, Motion, Operation, extended};
+use conclave_crypto::keys::SecretKey;
 
 impl Operators {
     /// Begins the next item of the agenda once the last one has ended, beside all other errands.
@@ -36,6 +37,7 @@ impl Operators {
                 self.random.shuffle(&mut votes);
                 steps.extend(votes.into_iter().flatten());
             }
+            Item::Limited(name, call) => steps.extend(self.limited_clients(name, &call)),
             Item::Reader(operations) => {
                 let reader = self.new_key();
                 let join = Join::sign(&reader, &keys::organization(0), None);
@@ -47,6 +49,23 @@ impl Operators {
         let mut errand = Errand::new(steps, scene.fabric.now);
         errand.is_on_agenda = true;
         self.errands.push(errand);
+    }
+
+    fn limited_clients(&mut self, application: &str, call: &[u8]) -> Vec<Step> {
+        let all @ [admin, heir, writer] = &[(); 3].map(|()| self.new_key());
+        let mut limited = |key: &SecretKey, role| {
+            let names = [application, "other"].into_iter().filter(|_| self.random.chance(500));
+            let join = Join::sign(key, &keys::organization(0), None);
+            extended::LimitedClient::new(join, role, Vec::new(), names.map(str::to_owned).collect())
+        };
+        let add = |client| extended::Operation::AddLimitedClient(Box::new(client)).encode();
+        let mut steps = vec![
+            Step::Send(keys::owner(0).public(), add(limited(admin, Role::Admin))),
+            Step::Send(admin.public(), limited(heir, Role::Writer).unlimited().encode()),
+            Step::Send(admin.public(), add(limited(writer, Role::Writer))),
+        ];
+        steps.extend(all.iter().map(|key| Step::Send(key.public(), call.to_vec())));
+        steps
     }
 }
 

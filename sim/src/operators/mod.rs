@@ -4,6 +4,7 @@
 //! faulty replicas among the voters of every epoch. Beyond that they try what they like and accept any denial:
 //! [`crate::check`] judges what was not denied.
 
+mod abandoning;
 mod abuse;
 mod applications;
 mod errand;

@@ -60,7 +60,7 @@ impl Party {
             .expect("no key of a run is in an agent")
     }
 
-    fn recipient(&self, cluster: &Digest, number: u32) -> Signed<Recipient> {
+    pub(crate) fn recipient(&self, cluster: &Digest, number: u32) -> Signed<Recipient> {
         let recipient = Recipient::new(
             self.name.clone(),
             number,
@@ -153,7 +153,7 @@ impl Sealer {
 }
 
 /// Puts a recipient into a draft, whoever has signed it and whichever key it replaces.
-fn force(draft: &mut Draft, recipient: Signed<Recipient>) {
+pub(crate) fn force(draft: &mut Draft, recipient: Signed<Recipient>) {
     draft.remove(&recipient.value.organization);
     draft.add(recipient, &Seals::default(), |_, _| true).expect("its signer has made it");
 }

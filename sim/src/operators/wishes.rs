@@ -60,6 +60,8 @@ pub enum Wish {
     Abuse(Abuse),
     /// An owner seals a prefix and changes its recipients, while others try to take part.
     Seal,
+    /// A guest abandons its seal, and others take it over.
+    AbandonSeal,
 }
 
 /// The wishes that the command line can ask for.
@@ -87,6 +89,7 @@ const NAMED: &[(&str, Wish)] = &[
     ("veto", Wish::Abuse(Abuse::Veto)),
     ("trespass", Wish::Abuse(Abuse::Trespass)),
     ("seal", Wish::Seal),
+    ("abandon-seal", Wish::AbandonSeal),
 ];
 
 impl Wish {
@@ -174,6 +177,7 @@ impl Operators {
                 self.want_seals = true;
                 Vec::new()
             }
+            Wish::AbandonSeal => self.abandon_seal(scene.fabric.cluster),
             Wish::Upkeep => upkeep(scene)?,
             Wish::NewOwner => self.new_owners(self.subject(Whom::Anybody, scene)?, scene)?,
             Wish::Abuse(abuse) => return self.abuse(abuse, scene),
@@ -400,6 +404,8 @@ fn upkeep<E: Simulated>(scene: &Scene<'_, E>) -> Option<Vec<Step>> {
         .map(send),
     );
     let reads = [
+        extended::Operation::ShowKey(organization.clone()),
+        extended::Operation::ListCallable(vec![client]),
         extended::Operation::ListSeals,
         extended::Operation::ShowGeneration { prefix: sealer::PREFIX.to_owned(), number: 1 },
         extended::Operation::CheckPrefix { prefix: sealer::PREFIX.to_owned(), organization },
@@ -444,7 +450,7 @@ fn read_between_writes(key: &str) -> Vec<u8> {
     Transaction { then, ..Transaction::default() }.encode()
 }
 
-fn organization(name: &str, prefix: &str, owner: Option<Signed<Join>>) -> Motion {
+pub(super) fn organization(name: &str, prefix: &str, owner: Option<Signed<Join>>) -> Motion {
     let prefixes = Some(vec![prefix.into()]);
     Motion::SetOrganization { name: name.to_owned(), prefixes, quota: None, owner }
 }

@@ -80,6 +80,9 @@ impl MemberPlan {
         } else {
             options.switches().then(|| Self::unchanging(random, n, 1))?
         };
+        if seed % 3 == 2 {
+            plan.version_before_newest = ClusterVersion::FOURTH;
+        }
         if options.seals {
             plan.wishes.insert(0, (0, Wish::Seal));
             plan.disturbed = *plan.random.pick(&DISTURBED_PERMILLE);
@@ -236,7 +239,7 @@ fn wish(random: &mut Random) -> Wish {
         18 => *random.pick(&[Wish::DoubleTimeout, Wish::HalveTimeout, Wish::SmallRequests]),
         19..=20 => Wish::Clients,
         21 => Wish::NewOwner,
-        22 => Wish::Upkeep,
+        22 => *random.pick(&[Wish::Upkeep, Wish::AbandonSeal]),
         _ => Wish::Abuse(*random.pick(Abuse::ALL)),
     }
 }

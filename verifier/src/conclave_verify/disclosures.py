@@ -1,6 +1,8 @@
 """Disclosures of sealed values (formats.md, "Sealed values")."""
 
 import base64
+import json
+import re
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
@@ -9,7 +11,7 @@ from typing import Any
 from .account import ANSWERS, REQUESTS, decode
 from .document import Node
 from .errors import NotProvenError, require
-from .facts import Disclosed, ProvenRequest, ProvenValue
+from .facts import Disclosed, DisclosedInput, ProvenRequest, ProvenValue
 from .genesis import Genesis
 from .hashes import digest
 from .receipts import verify_any
@@ -19,6 +21,11 @@ from .store_call import StoreCall, puts_that_ran
 DISCLOSURE_FORMAT = "conclave disclosure, version 1"
 """The `format` of a disclosure."""
 
+INPUT_FORMAT = "conclave disclosure, version 2"
+"""The `format` of the disclosure of a sealed input."""
+
+_ENVELOPE_FIELDS = ["about", "by", "prefix", "sealed"]
+_LEVELS_MAX = 128
 _MARK = b"\0sealed1"
 _COMMITMENT = slice(40, 72)
 _HEADER_AND_TAG_BYTES = 88
@@ -36,6 +43,62 @@ def verify_disclosure(file: Node, genesis: Genesis) -> ProvenRequest | ProvenVal
         "its proof does not show that its key had its value",
     )
     return replace(proven, disclosed=Disclosed(key, value))
+
+
+def verify_input(file: Node, genesis: Genesis) -> ProvenRequest | ProvenValue:
+    """Verify the proof in a disclosure, and that it shows an envelope with the disclosed input."""
+    file.fields("format", "proof", "key", "by", "about", "value", "blinding")
+    proven = verify_any(file["proof"], genesis)
+    key, value = file["key"].hex(), file["value"].hex()
+    by, about = file["by"].text(), file["about"].text()
+    parts = file["blinding"].hex(32), by.encode(), about.encode(), value
+    text = dict(_stored(proven)).get(key, b"") if key else _successful_input(proven)
+    require(
+        (by, about, digest("call-commitment", *parts)) in _envelopes(_parse(text), _LEVELS_MAX),
+        "its proof does not show an envelope with its labels and its value",
+    )
+    return replace(proven, disclosed_input=DisclosedInput(key, by, about, value))
+
+
+def _successful_input(proven: ProvenRequest | ProvenValue) -> bytes:
+    if isinstance(proven, ProvenRequest):
+        asked = decode(proven.request.operations or b"", REQUESTS)
+        match asked, decode(proven.request.outcome.answer or b"", ANSWERS):
+            case {"Application": {"Call": call}}, {"Application": {"reply": {"Ok": _}}}:
+                return _bytes(call["input"])
+    return b""
+
+
+def _parse(text: bytes) -> object:
+    """Parse JSON, with objects as tuples of their fields. Anything else is None."""
+    try:
+        # Numbers do not matter here, and `int` refuses the constants that JSON lacks.
+        return json.loads(text.decode(), object_pairs_hook=tuple, parse_int=len, parse_constant=int)
+    except (ValueError, RecursionError):
+        return None
+
+
+def _envelopes(value: object, levels: int) -> Iterator[tuple[str, str, bytes | None]]:
+    """Yield the labels and the commitment of each envelope within so many levels."""
+    if levels == 0:
+        return
+    if isinstance(value, tuple) and all(_is_text(name) for name, _ in value):
+        fields = [(name, it) for name, it in value if name != "$opened"]
+        value, found = [it for _, it in fields], dict(fields)
+        is_envelope = sorted(name for name, _ in fields) == _ENVELOPE_FIELDS
+        if is_envelope and all(map(_is_text, value)) and _is_hex(found["sealed"]):
+            yield found["by"], found["about"], _commitment(bytes.fromhex(found["sealed"]))
+    if isinstance(value, list):
+        for item in value:
+            yield from _envelopes(item, levels - 1)
+
+
+def _is_text(value: object) -> bool:
+    return isinstance(value, str) and not re.search(r"[\ud800-\udfff]", value)
+
+
+def _is_hex(text: str) -> bool:
+    return len(text) % 2 == 0 and not re.search("[^0-9a-fA-F]", text)
 
 
 def _commitment(stored: bytes) -> bytes | None:

@@ -1,7 +1,7 @@
 """The encoded operations and replies of extended governance, which seals and configures."""
 
-from .governance_shapes import CLOSING, proposal_of
-from .shapes import Map, OneOf, Shape
+from .governance_shapes import CLOSING, JOIN, ROLE, proposal_of
+from .shapes import Map, Maybe, OneOf, Shape
 
 _RECIPIENT: Shape = {
     "algorithm": "u8",
@@ -10,7 +10,8 @@ _RECIPIENT: Shape = {
     "key": "bytes",
     "owner": "key",
 }
-_WRAP: Shape = {"recipient": {"value": _RECIPIENT, "signature": "signature"}, "secrets": "bytes"}
+_SIGNED_RECIPIENT: Shape = {"value": _RECIPIENT, "signature": "signature"}
+_WRAP: Shape = {"recipient": _SIGNED_RECIPIENT, "secrets": "bytes"}
 _GENERATION: Shape = {
     "value": {
         "prefix": "text",
@@ -32,6 +33,10 @@ OPERATION = OneOf(
     Propose=OneOf(Configure={"application": "text", "setup": "text"}),
     ListProposals=None,
     ListEventPrefixes=None,
+    PublishKey=_SIGNED_RECIPIENT,
+    ShowKey="text",
+    AddLimitedClient={"join": JOIN, "role": ROLE, "prefix": "bytes", "applications": ["text"]},
+    ListCallable=["key"],
 )
 
 _SEAL: Shape = {
@@ -59,6 +64,8 @@ _DENIAL = OneOf(
     KeyReplaced={"organization": "text", "newest": "u32"},
     InvalidKey="text",
     UnknownGeneration=None,
+    NotAbandoned="text",
+    RecipientComesFirst="text",
 )
 REPLY = OneOf(
     Denied=_DENIAL,
@@ -70,4 +77,6 @@ REPLY = OneOf(
         "closed": [{"proposal": proposal_of("bytes"), "closing": CLOSING, "at": "u64"}],
     },
     EventPrefixes=Map("text", "text"),
+    Key=Maybe(_SIGNED_RECIPIENT),
+    Callable=Map("key", ["text"]),
 )

@@ -17,6 +17,16 @@ class Disclosed:
 
 
 @dataclass(frozen=True)
+class DisclosedInput:
+    """A sealed input with its plain value. `key` is empty if the call's input holds it."""
+
+    key: bytes
+    claimed_by: str
+    about: str
+    value: bytes
+
+
+@dataclass(frozen=True)
 class Proven:
     """A block, the members whose signatures prove it, and what a disclosure adds to that."""
 
@@ -24,6 +34,7 @@ class Proven:
     signers: tuple[Member, ...]
     history: History = field(repr=False, compare=False)
     disclosed: Disclosed | None = field(default=None, kw_only=True)
+    disclosed_input: DisclosedInput | None = field(default=None, kw_only=True)
 
     def founder(self, signer: Member) -> Member | None:
         """Return the entry of the genesis with a signer's key. Without it, the name is hearsay."""

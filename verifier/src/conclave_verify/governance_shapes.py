@@ -3,14 +3,14 @@
 from .shapes import Map, Maybe, OneOf, Shape, names
 from .store_shapes import APPLICATION_ANSWER, POSITION
 
-_ROLE = names("Admin", "Writer", "Reader")
+ROLE = names("Admin", "Writer", "Reader")
 _ADDRESSES: dict[str, Shape] = {"address": "text", "client_address": "text"}
-_JOIN: Shape = {
+JOIN: Shape = {
     "value": {"key": "key", "organization": "text", "seat": Maybe({"id": "u16", **_ADDRESSES})},
     "signature": "signature",
 }
 _SEATING = OneOf(Voter=None, Replacing="u16", Observer=None)
-_ADMISSION: dict[str, Shape] = {"join": _JOIN, "seating": _SEATING, "concentrates": "bool"}
+_ADMISSION: dict[str, Shape] = {"join": JOIN, "seating": _SEATING, "concentrates": "bool"}
 _DEPLOY: Shape = {
     "application": "text",
     "version": "u32",
@@ -25,11 +25,11 @@ _MOTION = OneOf(
         "name": "text",
         "prefixes": Maybe(["bytes"]),
         "quota": Maybe("u32"),
-        "owner": Maybe(_JOIN),
+        "owner": Maybe(JOIN),
     },
     RemoveOrganization={"name": "text"},
     SetLimit={"name": "text", "value": "u64"},
-    SetOwner={"replica": "u16", "owner": _JOIN},
+    SetOwner={"replica": "u16", "owner": JOIN},
     ReservePrefix={"application": "text", "prefix": "text"},
     Deploy=_DEPLOY,
     Suspend={"application": "text", "suspended": "bool"},
@@ -37,7 +37,7 @@ _MOTION = OneOf(
     DeployBuild={"deploy": _DEPLOY, "digest": "hash"},
     Recover={"state": "hash", "keys": "u64"},
     Compact={"revision": "u64"},
-    AddOrganization={**_ADMISSION, "keys": {"owner": _JOIN, "client": _JOIN, "prefix": "text"}},
+    AddOrganization={**_ADMISSION, "keys": {"owner": JOIN, "client": JOIN, "prefix": "text"}},
 )
 _HEADER: Shape = {
     "cluster": "hash",
@@ -51,18 +51,18 @@ _HEADER: Shape = {
     "next_epoch": "u64",
 }
 OPERATION = OneOf(
-    Notice=OneOf(Owner={"number": "u64", "owner": _JOIN}, Ready=None),
+    Notice=OneOf(Owner={"number": "u64", "owner": JOIN}, Ready=None),
     Propose={"motion": _MOTION, "evidence": "bytes"},
     Approve="hash",
     Withdraw="hash",
     ChangeReplica={
         "replica": "u16",
-        "key": Maybe(_JOIN),
+        "key": Maybe(JOIN),
         "address": Maybe("text"),
         "client_address": Maybe("text"),
     },
     DecideOwner={"replica": "u16", "owner": "key", "confirm": "bool"},
-    AddClient={"join": _JOIN, "role": _ROLE, "prefix": "bytes"},
+    AddClient={"join": JOIN, "role": ROLE, "prefix": "bytes"},
     RemoveClient={"key": "key", "with_added": "bool"},
     Show=None,
     ShowEvidence="hash",
@@ -193,7 +193,7 @@ _STATE: Shape = {
     "former_ids": ["u16"],
     "former_names": ["text"],
 }
-_CLIENT: Shape = {"key": "key", "organization": "text", "role": _ROLE, "prefix": "bytes"}
+_CLIENT: Shape = {"key": "key", "organization": "text", "role": ROLE, "prefix": "bytes"}
 _RUN: Shape = {
     "version": "u32",
     "digest": Maybe("hash"),

@@ -20,6 +20,10 @@ def of_receipt(proven: ProvenRequest | ProvenValue) -> Fields:
     }
     if proven.disclosed is not None:
         fields["disclosed"] = {"key": proven.disclosed.key, "value": proven.disclosed.value}
+    if found := proven.disclosed_input:
+        labels: Fields = {"claimed_by": found.claimed_by, "about": found.about}
+        place: Fields = {"key": found.key} if found.key else {}
+        fields["disclosed_input"] = place | labels | {"value": found.value}
     return fields | (_value(proven) if isinstance(proven, ProvenValue) else _request(proven))
 
 

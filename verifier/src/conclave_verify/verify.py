@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from itertools import combinations
 
 from .demands import ENDORSED_FORMAT, Demand, endorse
-from .disclosures import DISCLOSURE_FORMAT, verify_disclosure
+from .disclosures import DISCLOSURE_FORMAT, INPUT_FORMAT, verify_disclosure, verify_input
 from .document import Node, parse_json
 from .errors import NotProvenError, require
 from .facts import Proven, ProvenRequest, ProvenToken, ProvenValue
@@ -41,6 +41,8 @@ def verify_receipt(
         file, attestations = file["receipt"], file["attestations"]
     if file["format"].text() == DISCLOSURE_FORMAT:
         proven = verify_disclosure(file, genesis)
+    elif file["format"].text() == INPUT_FORMAT:
+        proven = verify_input(file, genesis)
     elif file["format"].text() == TOKEN_FORMAT:
         proven = verify_pair(file, genesis)[1]
     else:

@@ -1,10 +1,12 @@
 //! Code shared by all commands: the client's home, the timeout, the format of the output, and how a command ends.
 
 pub(crate) mod call_text;
+pub(crate) mod disclosing;
 pub(crate) mod json_input;
 pub(crate) mod listening;
 pub(crate) mod observer;
 pub(crate) mod receipt_file;
+pub(crate) mod sealed_for;
 pub(crate) mod sealed_values;
 pub(crate) mod typed;
 

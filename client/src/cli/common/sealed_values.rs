@@ -2,6 +2,7 @@
 
 use conclave_client_lib::client::Client;
 use conclave_client_lib::sealing::Protection;
+use conclave_consensus::clients::sealing::inputs::{OPENED, envelopes_in, has_opened};
 use conclave_consensus::execution::kv::HasEntries;
 use serde_json::{Map, Value};
 
@@ -41,4 +42,29 @@ pub(crate) fn mark(client: &Client, json: &mut Value, entries: &mut (impl HasEnt
             object.extend(fields(client.protection(key, value, None)));
         }
     });
+}
+
+/// A value for people, in which each sealed input that the client can decrypt has its plaintext in place of its ciphertext.
+pub(crate) async fn with_inputs_opened(client: &Client, value: Vec<u8>) -> Vec<u8> {
+    let envelopes = envelopes_in(&value);
+    // Opening also removes a plaintext that the writer has made up.
+    let Some(json) =
+        str::from_utf8(&value).ok().filter(|it| !envelopes.is_empty() || has_opened(it))
+    else {
+        return value;
+    };
+    let Ok(opened) = client.open_json(json).await else { return value };
+    let field = format!(r#","{OPENED}":"#);
+    let without_ciphertext = |part: &str| {
+        let (labels, ciphertext) = part.strip_suffix(&field)?.rsplit_once(r#","sealed":""#)?;
+        ciphertext
+            .strip_suffix('"')?
+            .bytes()
+            .all(|it| it.is_ascii_hexdigit())
+            .then(|| labels.to_owned() + &field)
+    };
+    let parts = opened
+        .split_inclusive(&field)
+        .map(|it| without_ciphertext(it).unwrap_or_else(|| it.to_owned()));
+    String::from_iter(parts).into_bytes()
 }

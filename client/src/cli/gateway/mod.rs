@@ -14,7 +14,8 @@ use std::pin::pin;
 use std::time::Duration;
 use tokio::sync::Notify;
 
-use super::common::{Common, interrupted, run_blocking, runtime};
+use super::common::sealed_for::SealedFor;
+use super::common::{Common, STATUS_TIMEOUT, interrupted, run_blocking, runtime};
 use super::output::{Failure, Format, print, print_json};
 use api::Api;
 use backend::Backend;
@@ -40,6 +41,8 @@ pub(super) struct Gateway {
     /// Puts all keys of etcd's API under this prefix, which its clients do not see
     #[arg(long, value_name = "PREFIX")]
     namespace: Option<String>,
+    #[command(flatten)]
+    sealed_for: SealedFor,
     /// Lets clients call applications
     #[arg(long)]
     allow_calls: bool,
@@ -75,7 +78,8 @@ impl Gateway {
             watched = &mut signal => return watched,
             bound = self.listening.bind() => bound?,
         };
-        let backend = Backend::new(common.connect()?, common.connect()?);
+        let connect = || common.connect().map(|it| self.sealed_for.apply(it));
+        let backend = Backend::new(connect()?, connect()?);
         let (url, mut advertised) = (server.url(), self.advertise_client_url.into_iter());
         let identity = Identity {
             cluster_id: short_id(backend.calls.cluster().as_bytes()),
@@ -87,7 +91,10 @@ impl Gateway {
         options.allowed_names = self.allowed_name;
         options.namespace = self.namespace.unwrap_or_default().into_bytes();
         let (client, namespace) = (backend.control.clone(), options.namespace.clone());
-        tokio::spawn(async move { refusals::check_namespace(&client, &namespace).await });
+        let check =
+            tokio::spawn(async move { refusals::check_namespace(&client, &namespace).await });
+        // The warnings should come before the first write, but the gateway also starts while the cluster is down.
+        let _ = tokio::time::timeout(STATUS_TIMEOUT, check).await;
         options.logs_writes = self.log_writes;
         options.stale_reads = self.stale_reads;
         options.own_routes = Some(Box::new(Api::new(&backend, self.allow_calls)));

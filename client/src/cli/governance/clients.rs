@@ -7,13 +7,16 @@ use conclave_client_lib::text::{insert_bytes, shown};
 use conclave_config::ExitCode;
 use conclave_config::genesis::join_file;
 use conclave_config::genesis::role_name;
+use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::common::membership::{ClientEntry, Role};
+use conclave_consensus::execution::governance::extended::LimitedClient;
 use conclave_consensus::execution::governance::{ClientRow, Denial, Operation};
 use conclave_crypto::PublicKey;
 use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
+use super::callable::{Callable, Limit, in_words, limit_of};
 use super::decision::{Decision, decide};
 use super::{ask, prefixes, repeated};
 use crate::cli::common::receipt_file::ReceiptTo;
@@ -25,6 +28,7 @@ const ROLES: [Role; 3] = [Role::Admin, Role::Writer, Role::Reader];
 const ADDED_BY_DIGITS: usize = 16;
 
 type Names = BTreeMap<PublicKey, String>;
+type Limits = BTreeMap<PublicKey, BTreeSet<String>>;
 
 /// Arguments of `clients`.
 #[derive(Debug, Args)]
@@ -62,6 +66,8 @@ struct Add {
     /// The keys that it may write start with this; required unless it is a reader
     #[arg(long, value_name = "PREFIX", required_if_eq_any = [("role", "admin"), ("role", "writer")])]
     prefix: Option<String>,
+    #[command(flatten)]
+    callable: Callable,
     /// A name for it, which `clients list` and `history` show
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
@@ -116,7 +122,12 @@ impl Clients {
 
 impl Add {
     async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
-        let Self { file, role, prefix, name, receipt } = self;
+        let Self { file, role, prefix, callable, name, receipt } = self;
+        if role == Role::Reader && callable.limit().is_some_and(|it| !it.is_empty()) {
+            return Err(Failure::invalid(
+                "a reader calls no application; give --role writer, or leave out --calls",
+            ));
+        }
         let (join, prefix) = (join_file::load(file)?, prefix.unwrap_or_default().into_bytes());
         let (key, name) =
             (join.value.key, name.as_deref().map(join_file::client_name).transpose()?);
@@ -124,9 +135,21 @@ impl Add {
         decide(common, &receipt, async |client, overview| {
             naming.iter().try_for_each(|naming| ask::require_version(overview, naming))?;
             if let Some(known) = client.entry_of(key).await? {
-                return Err(added_before(&known, role, &prefix));
+                let limit = limit_of(client, key).await?;
+                return Err(added_before((&known, &limit), role, &prefix, &callable.limit()));
             }
             prefixes::oddity(&prefix).iter().for_each(|warning| warn(warning));
+            if role != Role::Reader {
+                callable.check(client, overview).await?;
+                if let Some(names) = callable.limit() {
+                    return Ok(Decision::of_limited(LimitedClient::new(
+                        join,
+                        role,
+                        prefix,
+                        Vec::from_iter(names),
+                    )));
+                }
+            }
             Ok(Decision::of(Operation::AddClient { join, role, prefix }))
         })
         .await?;
@@ -149,27 +172,39 @@ impl List {
         let client = common.connect()?;
         let read = async {
             let rows = ask::clients(&client).await?;
-            let names = client.names(rows.iter().map(|row| row.entry.key).collect()).await;
-            names.map(|names| (rows, names)).map_err(ask::explain)
+            let keys = Vec::from_iter(rows.iter().map(|row| row.entry.key));
+            let limits = client.callable_by(&keys, Consistency::Linearizable).await?;
+            let names = client.names(keys.into_iter().collect()).await.map_err(ask::explain)?;
+            Ok::<_, Failure>((rows, names, limits))
         };
-        let (mut rows, names) = closing(&client, read).await?;
+        let (mut rows, names, limits) = closing(&client, read).await?;
         rows.retain(|row| only.as_ref().is_none_or(|name| row.entry.organization == *name));
         rows.sort_by(|a, b| a.entry.organization.cmp(&b.entry.organization));
         match common.format(Format::Table) {
-            Format::Json => print_json(&rows.iter().map(|row| as_json(row, &names)).collect())?,
-            Format::Simple | Format::Table => table(&rows, &names).print()?,
+            Format::Json => {
+                print_json(&rows.iter().map(|row| as_json(row, &names, &limits)).collect())?
+            }
+            Format::Simple | Format::Table => table(&rows, &names, &limits).print()?,
         }
         Ok(ExitCode::Ok)
     }
 }
 
-fn added_before(known: &ClientEntry, role: Role, prefix: &[u8]) -> Failure {
+fn added_before(
+    (known, limit): (&ClientEntry, &Limit),
+    role: Role,
+    prefix: &[u8],
+    wanted: &Limit,
+) -> Failure {
     let quoted = shown(&String::from_utf8_lossy(&known.prefix), 80);
-    let what = format!(
+    let mut what = format!(
         "this key is a client with the role {} and the prefix {quoted}",
         role_name(known.role)
     );
-    if known.role == role && known.prefix == prefix {
+    if limit.is_some() || wanted.is_some() {
+        what += &format!(", and may call {}", in_words(limit.as_ref()));
+    }
+    if known.role == role && known.prefix == prefix && limit == wanted {
         return repeated::already_done(&what);
     }
     Failure::new(ExitCode::Refused, format!("{what}; to change that, remove it and add it again"))
@@ -191,7 +226,7 @@ async fn resolve(client: &Client, digits: &str) -> Result<PublicKey, Failure> {
     found.ok_or_else(|| ask::denied(&Denial::UnknownClient))
 }
 
-fn as_json(ClientRow { entry, added_by }: &ClientRow, names: &Names) -> Value {
+fn as_json(ClientRow { entry, added_by }: &ClientRow, names: &Names, limits: &Limits) -> Value {
     let mut object = Map::new();
     object.insert("key".into(), json!(entry.key));
     object.insert("organization".into(), json!(entry.organization));
@@ -199,12 +234,14 @@ fn as_json(ClientRow { entry, added_by }: &ClientRow, names: &Names) -> Value {
     insert_bytes(&mut object, "prefix", &entry.prefix);
     object.insert("added_by".into(), json!(added_by));
     object.insert("name".into(), json!(names.get(&entry.key)));
+    object.insert("calls".into(), json!(limits.get(&entry.key)));
     object.into()
 }
 
-fn table(rows: &[ClientRow], names: &Names) -> Table {
+fn table(rows: &[ClientRow], names: &Names, limits: &Limits) -> Table {
     let mut header = vec!["organization", "role", "prefix", "key", "added by"];
     header.extend((!names.is_empty()).then_some("name"));
+    header.extend((!limits.is_empty()).then_some("calls"));
     let mut table = Table::new(&header);
     for ClientRow { entry, added_by } in rows {
         let added_by = added_by.map(|key| key.to_string().chars().take(ADDED_BY_DIGITS).collect());
@@ -215,7 +252,13 @@ fn table(rows: &[ClientRow], names: &Names) -> Table {
             entry.key.to_string(),
             added_by.unwrap_or_else(|| "the genesis".to_owned()),
         ];
-        table.row(cells.into_iter().chain(names.get(&entry.key).cloned()));
+        let name = (!names.is_empty()).then(|| names.get(&entry.key).cloned().unwrap_or_default());
+        let nothing = BTreeSet::new();
+        let limit =
+            if entry.role == Role::Reader { Some(&nothing) } else { limits.get(&entry.key) };
+        table.row(
+            cells.into_iter().chain(name).chain((!limits.is_empty()).then(|| in_words(limit))),
+        );
     }
     table
 }

@@ -11,7 +11,7 @@ use conclave_consensus::execution::governance::{Operation, Overview, Reply, exte
 use serde_json::{Value, json};
 
 use super::vote::Vote;
-use super::{ask, report};
+use super::{ask, consequences, report};
 use crate::cli::common::receipt_file::ReceiptTo;
 use crate::cli::common::{Common, closing};
 use crate::cli::output::{Failure, Format, note, print, print_json, printable, warn};
@@ -26,11 +26,12 @@ pub(super) struct Decision {
     options: String,
 }
 
-/// An operation of either kind.
+/// An operation of any kind.
 #[expect(clippy::large_enum_variant, reason = "a command makes one")]
 pub(super) enum Request {
     Released(Operation),
     ProposeExtended(extended::Motion),
+    AddLimited(extended::LimitedClient),
 }
 
 const DEPLOYMENT: [&str; 2] = ["deployment", "version"];
@@ -48,8 +49,19 @@ impl Decision {
         Self { request, subject, runs: DEPLOYMENT, options: String::new() }
     }
 
-    /// A vote to configure an application.
-    pub(super) fn of_configuration(request: Request, motion: &extended::ListedMotion) -> Self {
+    /// The addition of a limited client.
+    pub(super) fn of_limited(client: extended::LimitedClient) -> Self {
+        let (subject, request) = (client.to_string(), Request::AddLimited(client));
+        Self { request, subject, runs: DEPLOYMENT, options: String::new() }
+    }
+
+    /// A vote to configure an application. This prints the warnings.
+    pub(super) fn of_configuration(
+        request: Request,
+        motion: &extended::ListedMotion,
+        overview: &Overview,
+    ) -> Self {
+        consequences::of_configuration(overview, motion).iter().for_each(|warning| warn(warning));
         let (subject, runs) = (motion.to_string(), ["configuration", "setup"]);
         Self { request, subject, runs, options: " (with release 0.6 or later)".to_owned() }
     }
@@ -107,6 +119,9 @@ pub(super) async fn decide_if_needed(
         common.writes();
         let governed = match &decision.request {
             Request::Released(operation) => ask::send(&client, operation).await?,
+            Request::AddLimited(added) => {
+                client.add_limited_client(added.clone()).await.map_err(ask::explain)?
+            }
             Request::ProposeExtended(motion) => {
                 client.propose_extended(motion).await.map_err(ask::explain)?
             }

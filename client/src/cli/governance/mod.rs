@@ -16,9 +16,11 @@ mod addresses;
 pub(super) mod anchor;
 pub(super) mod any_proposal;
 pub(super) mod ask;
+mod callable;
 mod checks;
 pub(super) mod clients;
 pub(super) mod configuring;
+mod consequences;
 mod decision;
 mod deploying;
 #[cfg(test)]

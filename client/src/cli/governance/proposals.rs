@@ -160,7 +160,7 @@ impl Approve {
                 AnyProposal::Extended(proposal) => {
                     configuring::check(client, &proposal.motion, self.force).await?;
                     let approval = Request::Released(Operation::Approve(proposal.id));
-                    return Ok(Decision::of_configuration(approval, &proposal.motion));
+                    return Ok(Decision::of_configuration(approval, &proposal.motion, overview));
                 }
             };
             recover::compare(client, overview, &proposal.motion, self.state.as_deref()).await?;

@@ -54,7 +54,7 @@ enum Subject {
     /// Puts a version of an application into force: its first, or a higher one
     #[command(visible_alias = "upgrade")]
     Deploy(DeployVersion),
-    /// Closes a prefix that has keys to writers, so that an application can take them over
+    /// Closes a prefix that has keys to writers, so that an application can take them over; a second time, closes that of its events
     Reserve(Reserve),
     /// Has all calls and queries of an application refused
     Suspend(Suspension),
@@ -330,7 +330,7 @@ impl Configure {
             ask::require(overview, ClusterVersion::FOURTH, "this")?;
             let listed = (&motion).into();
             configuring::check(client, &listed, self.force).await?;
-            Ok(Decision::of_configuration(Request::ProposeExtended(motion), &listed))
+            Ok(Decision::of_configuration(Request::ProposeExtended(motion), &listed, overview))
         })
         .await
     }

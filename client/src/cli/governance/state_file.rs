@@ -4,9 +4,11 @@
 use conclave_client_lib::text::from_base64;
 use conclave_config::saved_seal::SavedSeal;
 use conclave_consensus::execution::governance::seals::SEALS_MAX;
+use conclave_consensus::execution::governance::takeover::TAKEOVERS_SEARCHED;
 use conclave_consensus::execution::governance::{Motion, RecoveryPart};
 use conclave_crypto::Digest;
 use serde::Deserialize;
+use std::cmp::Reverse;
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::{Path, PathBuf};
@@ -19,12 +21,14 @@ const PART_BYTES_MAX: usize = 512 << 10;
 const ROW_BYTES_MAX: usize = 2 << 20;
 /// JSON takes up to six bytes for one.
 const LINE_BYTES_MAX: u64 = 7 * ROW_BYTES_MAX as u64;
+const SEAL_LINES_MAX: usize = SEALS_MAX * (1 + TAKEOVERS_SEARCHED);
 
 /// The digests of a whole file.
 pub(super) struct StateDigests {
     /// The digest of each part, and then zero.
     pub(super) parts: Vec<Digest>,
     pub(super) keys: u64,
+    /// The last generation of each sealed prefix.
     pub(super) seals: Vec<SavedSeal>,
 }
 
@@ -48,6 +52,10 @@ impl StateDigests {
         for at in (1..parts.len()).rev() {
             parts[at - 1] = RecoveryPart::chain(&parts[at - 1], &parts[at]);
         }
+        file.seals.sort_by_key(|it| {
+            (it.generation.value.prefix.clone(), Reverse(it.generation.value.number))
+        });
+        file.seals.dedup_by_key(|it| it.generation.value.prefix.clone());
         Ok(Self { parts, keys, seals: file.seals })
     }
 
@@ -88,14 +96,16 @@ impl StateFile {
         Ok(Self { path: path.to_owned(), input, lines: 0, carried: None, seals: Vec::new() })
     }
 
-    /// The seal of this prefix, if the file has one.
-    pub(super) fn find_seal(mut self, prefix: &str) -> Result<Option<SavedSeal>, Failure> {
+    /// The lines of this sealed prefix: its last generation, and then that before each takeover.
+    pub(super) fn find_seal(mut self, prefix: &str) -> Result<Vec<SavedSeal>, Failure> {
         while self.seals.iter().all(|it| it.generation.value.prefix != prefix) {
             if self.next_part()?.is_none() {
                 break;
             }
         }
-        Ok(self.seals.into_iter().find(|it| it.generation.value.prefix == prefix))
+        self.seals.retain(|it| it.generation.value.prefix == prefix);
+        self.seals.sort_by_key(|it| Reverse(it.generation.value.number));
+        Ok(self.seals)
     }
 
     /// The rows of the next part. The caller sets its `next`.
@@ -128,12 +138,14 @@ impl StateFile {
                 Some(_) => {
                     break "a vote recovers rows of at most 2 MiB; move this line to a file for `conclave import`";
                 }
-                None => match SavedSeal::parse(line).filter(|_| self.seals.len() < SEALS_MAX) {
-                    Some(seal) => self.seals.push(seal),
-                    None => {
-                        break "expected a key and a value in UTF-8, or an unaltered seal, as `conclave-node recover` and `snapshot export` write them";
+                None => {
+                    match SavedSeal::parse(line).filter(|_| self.seals.len() < SEAL_LINES_MAX) {
+                        Some(seal) => self.seals.push(seal),
+                        None => {
+                            break "expected a key and a value in UTF-8, or an unaltered seal, as `conclave-node recover` and `snapshot export` write them";
+                        }
                     }
-                },
+                }
             }
         };
         Err(Failure::invalid(format!("{}, line {}: {why}", self.path.display(), self.lines)))

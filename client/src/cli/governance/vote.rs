@@ -12,8 +12,8 @@ use conclave_consensus::execution::governance::{
 use conclave_module::Module;
 
 use super::{
-    addresses, ask, checks, deploying, module_file, newcomer, prefixes, readiness, rehearsal,
-    repeated, report,
+    addresses, ask, checks, consequences, deploying, module_file, newcomer, prefixes, readiness,
+    rehearsal, repeated, report,
 };
 use crate::cli::common::require_proofs;
 use crate::cli::output::Failure;
@@ -115,6 +115,7 @@ async fn check(
     if !force {
         warnings.extend(refuse_risks(client, overview, motion).await?);
     }
+    warnings.extend(consequences::of(client, overview, motion).await?);
     warnings.extend(newcomer::check_keys(client, motion, force).await?);
     let Some((deploy, digest)) = motion.deployment() else { return Ok(warnings) };
     let load =

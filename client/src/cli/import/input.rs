@@ -2,6 +2,7 @@
 //! own.
 
 use conclave_client_lib::sealing::Seals;
+use conclave_config::ExitCode;
 use conclave_consensus::common::membership::Limits;
 use conclave_records::{
     KeySource, Layout, Options, ParsedRecord, Record, RecordError, Records, Repeats, Syntax,
@@ -18,6 +19,7 @@ use tokio::sync::mpsc;
 
 use super::meter::Counted;
 use super::pipeline::Progress;
+use super::samples::Samples;
 use crate::cli::output::{Failure, printable};
 
 /// Records that are read before the import takes them.
@@ -48,6 +50,8 @@ pub(super) struct Reading {
     pub(super) mixed: Arc<AtomicBool>,
     pub(super) limits: Limits,
     pub(super) seals: Arc<Seals>,
+    /// The prefixes of applications and their events, if a dry run has read them.
+    pub(super) closed: Vec<String>,
     /// The most bytes of one key and its value together.
     pub(super) record_bytes_max: usize,
 }
@@ -88,25 +92,28 @@ impl Input {
         self.file.metadata().map_or(0, |metadata| metadata.len())
     }
 
-    /// Reads a regular file to its end; returns how many records it has.
-    pub(super) fn check(&self, reading: &Reading) -> Result<u64, Failure> {
+    /// Reads a regular file to its end.
+    pub(super) fn check(&self, reading: &Reading) -> Result<Samples, Failure> {
         let file =
             self.file.try_clone().map_err(|error| Failure::file("read", &self.path, &error))?;
         let mut records =
             reading.open(file, Arc::default()).map_err(|error| self.invalid(&error))?;
         let mut notes = Notes::default();
-        let mut count = 0;
+        let mut samples = Samples::default();
         while let Some(found) = reading.next(&mut records) {
             let found = found.map_err(|error| self.invalid(&error))?;
             notes.show(&found);
-            count += u64::from(found.is_data);
+            if found.is_data {
+                reading.check_not_closed(&found.record)?;
+                samples.add(&found.record.key, &reading.seals);
+            }
         }
         if let Some(start) = self.start {
             let mut file = &self.file;
             file.seek(SeekFrom::Start(start))
                 .map_err(|error| Failure::file("read", &self.path, &error))?;
         }
-        Ok(count)
+        Ok(samples)
     }
 
     /// Reads the records on a thread of its own, because waiting for a pipe must not hold up the network or an
@@ -167,11 +174,55 @@ impl Reading {
     }
 
     fn next(&self, pass: &mut Pass) -> Option<Result<ParsedRecord, RecordError>> {
-        Some(pass.records.read()?.and_then(|found| {
+        Some(pass.records.read()?.and_then(|mut found| {
             let keeps_key = self.keeps_prefix && found.is_entry && self.keeps_key(&found, pass)?;
             let prefix = if keeps_key { &b""[..] } else { &self.prefix };
+            self.check_stays_sealed(&mut found, prefix)?;
             admit(found, prefix, (&self.limits, &self.seals), self.record_bytes_max)
         }))
+    }
+
+    /// Notices a prefix that moves a key out of its seal. It refuses only the client's own prefix before a key that has it, since
+    /// any other move may be meant.
+    fn check_stays_sealed(
+        &self,
+        found: &mut ParsedRecord,
+        prefix: &[u8],
+    ) -> Result<(), RecordError> {
+        let Record { line, key, value } = &found.record;
+        let Some(seal) = self.seals.over(key).filter(|_| !is_progress(key, value)) else {
+            return Ok(());
+        };
+        let moved = [prefix, key].concat();
+        let readers = match self.seals.over(&moved) {
+            Some(same) if same == seal => return Ok(()),
+            Some(other) => format!("the recipients of {:?}", other.prefix),
+            None => "every organization".to_owned(),
+        };
+        let words = format!(
+            "the key becomes {:?}, outside the sealed prefix {:?}, where {readers} can read its value",
+            String::from_utf8_lossy(&moved),
+            seal.prefix
+        );
+        if self.keeps_prefix && key.starts_with(prefix) {
+            return Err(RecordError::new(
+                *line,
+                words + "; give --prefix '' to keep the keys as they are",
+            ));
+        }
+        found.note = Some(words);
+        Ok(())
+    }
+
+    fn check_not_closed(&self, Record { line, key, .. }: &Record) -> Result<(), Failure> {
+        self.closed.iter().find(|it| key.starts_with(it.as_bytes())).map_or(Ok(()), |prefix| {
+            Err(Failure::new(
+                ExitCode::Refused,
+                format!(
+                    "line {line}: the key lies under {prefix:?}, which only its application changes"
+                ),
+            ))
+        })
     }
 
     /// Whether a key that `get` printed stays as it is. In one file all such keys do or none, because otherwise two

@@ -1,21 +1,22 @@
 //! `conclave import`: writes the records of a file to the ledger, each exactly once.
 
+mod dry_run;
 mod input;
 pub mod meter;
 pub mod pipeline;
 pub mod records;
 mod resuming;
+mod samples;
 mod sealing;
 #[cfg(test)]
 mod tests;
 
 use clap::Args;
-use conclave_client_lib::client::{Client, Committed, transaction_bytes_max};
+use conclave_client_lib::client::{Client, Committed};
 use conclave_client_lib::error::ClientError;
 use conclave_client_lib::sealing::Seals;
 use conclave_client_lib::text::{shown, thousands};
 use conclave_config::ExitCode;
-use conclave_config::home::seals_file::SealsFile;
 use conclave_consensus::common::membership::Limits;
 use conclave_consensus::execution::kv::Transaction;
 use conclave_records::{
@@ -30,12 +31,14 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 
+use super::common::sealed_for::SealedFor;
 use super::common::{Common, close, run_blocking};
 use super::output::{Failure, Format, print, print_json};
 use input::{Input, Reading};
 use meter::Meter;
 use pipeline::{Imported, Pipeline, Shape, Stopped, overhead_of_one};
 use resuming::{Checkpoint, piped_name, skip};
+use samples::Samples;
 use sealing::Sender;
 
 /// Transactions on their way at once.
@@ -67,7 +70,7 @@ pub(super) struct Import {
     /// Continues where an earlier import of this file stopped; without it, an import starts over
     #[arg(long)]
     resume: bool,
-    /// Checks the file and writes nothing
+    /// Checks the file, and the permissions if the cluster is reachable; shows who could read the first key, and writes nothing
     #[arg(long)]
     dry_run: bool,
     /// The CSV column with the key [default: the first], or the field with the key of each JSON object
@@ -97,6 +100,8 @@ pub(super) struct Import {
     /// A prefix for every key [default: the prefix that this client may write; keys that `get -w json` printed with it stay as they are]
     #[arg(long, value_name = "TEXT")]
     prefix: Option<String>,
+    #[command(flatten)]
+    sealed_for: SealedFor,
     /// Records in one transaction
     #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u16).range(1..=10_000), value_name = "N")]
     batch: u16,
@@ -129,6 +134,7 @@ impl Import {
             delimiter: None,
             encoding: None,
             prefix: None,
+            sealed_for: SealedFor::default(),
             batch: 200,
             name: None,
         }
@@ -171,28 +177,6 @@ impl Import {
         Ok(ExitCode::Ok)
     }
 
-    /// Checks the file to its end, without asking the cluster anything.
-    async fn check_only(&self, common: &Common) -> Result<ExitCode, Failure> {
-        let home = common.home()?;
-        let transaction_bytes_max = transaction_bytes_max(&home);
-        let prefix = home.entry.map(|entry| entry.prefix).unwrap_or_default();
-        let seals = Arc::new(SealsFile::load(home.config.directories()[0], home.cluster)?.list);
-        let reading = self.reading(&prefix, (home.genesis.limits, seals), transaction_bytes_max)?;
-        let (file, key_source) = (self.file.clone(), Arc::clone(&reading.key_source));
-        let records = run_blocking(move || Input::open(&file)?.check(&reading)).await?;
-        match common.format(Format::Simple) {
-            Format::Simple | Format::Table => {
-                let keys = self.key_line(key_source.get());
-                let text = format!("{} records can be imported\n{keys}", thousands(records));
-                print(text.as_bytes())?;
-            }
-            Format::Json => print_json(
-                &json!({ "records": records, "imported": 0, "key_column": key_column(key_source.get()) }),
-            )?,
-        }
-        Ok(ExitCode::Ok)
-    }
-
     /// The line of a summary that says where the keys come from. A wrong column, or a record that was taken for the
     /// header, shows here.
     fn key_line(&self, source: Option<&KeySource>) -> String {
@@ -216,17 +200,14 @@ impl Import {
         client: &Client,
         begun: impl FnOnce(String),
     ) -> Result<Finished, Failure> {
-        client.learn_prefix().await?;
-        let limits = Limits::clone(&client.limits());
-        let seals = client.announced_list().await?;
-        let reading = self.reading(
-            client.prefix(),
-            (limits, Arc::clone(&seals)),
-            client.transaction_bytes_max(),
-        )?;
-        let input = open_checked(self.file.clone(), reading.clone()).await?;
+        let reading = self.reading_for(client).await?;
+        let (input, samples) = open_checked(self.file.clone(), reading.clone()).await?;
+        if !self.sealed_for.readers.is_empty() {
+            self.check_can_write(client, &samples).await?;
+        }
         let checkpoint = self.checkpoint(client).await?;
-        let sender = Arc::new(Sender::new(client, seals, checkpoint.key.clone()));
+        let (readers, seals) = (self.sealed_for.clone(), Arc::clone(&reading.seals));
+        let sender = Arc::new(Sender::new(client, readers, seals, checkpoint.key.clone()));
         let held = sender.read_progress().await?;
         let start = self.start(held.as_deref())?;
         if self.resume && held.is_none() {
@@ -272,6 +253,30 @@ impl Import {
         Ok(finished(imported))
     }
 
+    async fn check_can_write(&self, client: &Client, samples: &Samples) -> Result<(), Failure> {
+        let writer = self.sealed_for.apply(client.clone());
+        for key in samples.all() {
+            match writer.check_can_write(key).await {
+                Err(ClientError::Refused(why)) => {
+                    let key = String::from_utf8_lossy(key);
+                    let why = format!(
+                        "{key:?} cannot be written: {why}; `conclave clients list` shows this client's role and prefix"
+                    );
+                    return Err(Failure::new(ExitCode::Refused, why));
+                }
+                checked => checked?,
+            }
+        }
+        Ok(())
+    }
+
+    /// As [`Self::reading`], with the prefix, limits and seals that the cluster has now.
+    async fn reading_for(&self, client: &Client) -> Result<Reading, Failure> {
+        client.learn_prefix().await?;
+        let in_force = (Limits::clone(&client.limits()), client.announced_list().await?);
+        self.reading(client.prefix(), in_force, client.transaction_bytes_max())
+    }
+
     /// The options for reading the records; `own` is the prefix that this client may write.
     fn reading(
         &self,
@@ -308,21 +313,20 @@ impl Import {
             mixed: Arc::default(),
             limits,
             seals,
+            closed: Vec::new(),
             record_bytes_max: transaction_bytes_max.saturating_sub(overhead),
         })
     }
 }
 
 /// Opens a file. A regular one is read to its end, so that a mistake in it is found before anything is written.
-async fn open_checked(file: PathBuf, reading: Reading) -> Result<Input, Failure> {
+async fn open_checked(file: PathBuf, reading: Reading) -> Result<(Input, Samples), Failure> {
     // The check may take long. On the thread of the command it would silence the client, and replicas would close its
     // connections.
     run_blocking(move || {
         let input = Input::open(&file)?;
-        if input.is_regular() {
-            input.check(&reading)?;
-        }
-        Ok(input)
+        let samples = if input.is_regular() { input.check(&reading)? } else { Samples::default() };
+        Ok((input, samples))
     })
     .await
 }

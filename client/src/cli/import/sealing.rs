@@ -11,6 +11,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use tokio::sync::Mutex;
 
+use crate::cli::common::sealed_for::SealedFor;
+
 /// More values of the progress key than the transactions in flight can name.
 const REMEMBERED: usize = 64;
 
@@ -18,6 +20,8 @@ const REMEMBERED: usize = 64;
 pub(super) struct Sender {
     /// It neither encrypts nor decrypts by itself.
     client: Client,
+    /// The readers of the records. The progress key has no secret, and may lie outside their seals.
+    sealed_for: SealedFor,
     seals: Arc<Seals>,
     progress_key: Vec<u8>,
     /// The last values of the progress key, each with the bytes that are stored for it. If that key is sealed, a transaction has to
@@ -26,9 +30,15 @@ pub(super) struct Sender {
 }
 
 impl Sender {
-    pub(super) fn new(client: &Client, seals: Arc<Seals>, progress_key: Vec<u8>) -> Self {
+    pub(super) fn new(
+        client: &Client,
+        sealed_for: SealedFor,
+        seals: Arc<Seals>,
+        progress_key: Vec<u8>,
+    ) -> Self {
         Self {
             client: client.clone().with_envelopes(),
+            sealed_for,
             seals,
             progress_key,
             stored: Mutex::default(),
@@ -56,11 +66,14 @@ impl Sender {
                 *value = self.stored_progress(value).await?;
             }
         }
+        let writer = self.sealed_for.apply(self.client.clone());
         for (key, value) in transaction.puts_mut() {
             if key == self.progress_key {
                 *value = self.stored_progress(value).await?;
             } else if self.seals.over(key).is_some() {
-                *value = self.client.seal(key, std::mem::take(value)).await?;
+                *value = writer.seal(key, std::mem::take(value)).await?;
+            } else if !self.sealed_for.readers.is_empty() {
+                writer.check_can_write(key).await?;
             }
         }
         let mut committed = self.client.transact(&transaction).await?;

@@ -9,6 +9,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use crate::cli::common::receipt_file::ReceiptTo;
+use crate::cli::common::sealed_for::SealedFor;
 use crate::cli::common::typed::Typed;
 use crate::cli::common::{
     Common, ENTRY_HEADER, entry_json, entry_row, print_aside, read_file, read_stdin, sealed_values,
@@ -37,6 +38,8 @@ pub(crate) struct Cas {
     stdin: bool,
     #[command(flatten)]
     typed: Typed,
+    #[command(flatten)]
+    sealed_for: SealedFor,
     #[command(flatten)]
     receipt: ReceiptTo,
 }
@@ -72,7 +75,7 @@ impl Cas {
     pub(crate) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
         let key = self.typed.key(&self.key)?;
         let (expected, new) = self.values(common).await?;
-        let client = common.connect_for(&self.receipt)?;
+        let client = self.sealed_for.apply(common.connect_for(&self.receipt)?);
         let mut receipt = self.receipt.open(client.genesis()).await?;
         let printed = !receipt.takes_stdout();
         common.writes();

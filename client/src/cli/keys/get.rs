@@ -21,6 +21,7 @@ use std::time::Instant;
 
 use super::key_source::{Key, KeySource, Origin, Part, has_revisions};
 use super::pages::Pages;
+use crate::cli::common::disclosing::Labels;
 use crate::cli::common::observer::connect_to_observer;
 use crate::cli::common::receipt_file::{ReceiptFile, ReceiptTo};
 use crate::cli::common::typed::Typed;
@@ -82,9 +83,11 @@ pub(crate) struct Get {
     #[arg(long, value_name = "FILE")]
     #[arg(conflicts_with_all = ["end", "prefix", "from_key", "rev", "receipt", "receipt_version"])]
     proof: Option<PathBuf>,
-    /// Adds the plaintext of a sealed value to that proof; it reveals no other value
+    /// Adds the plaintext of a sealed value or input to that proof; it reveals no other value
     #[arg(long, requires = "proof")]
     disclose: bool,
+    #[command(flatten)]
+    labels: Labels,
     #[command(flatten)]
     typed: Typed,
     #[command(flatten)]
@@ -187,7 +190,11 @@ impl Get {
             (_, Some(path)) => {
                 require_proofs(client.genesis(), "proofs")?;
                 let file = ReceiptFile::open(path).await?;
-                let part = closing(&client, Part::proven(&client, &key, self.disclose)).await?;
+                let part = closing(
+                    &client,
+                    Part::proven(&client, &key, self.disclose.then_some(&self.labels)),
+                )
+                .await?;
                 self.print_key(format, file, &key, part.with_protection(&client)).await?
             }
             (Some(to), None) => {

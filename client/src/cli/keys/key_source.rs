@@ -15,6 +15,7 @@ use conclave_consensus::execution::kv::call::{LeaseId, Revision};
 use serde_json::{Map, Value, json};
 
 use super::pages::{Page, Pages};
+use crate::cli::common::disclosing::Labels;
 use crate::cli::common::{entry_json, sealed_values};
 
 /// The keys that are still to be read.
@@ -98,16 +99,16 @@ impl Part {
     pub(crate) async fn proven(
         client: &Client,
         key: &[u8],
-        discloses: bool,
+        disclosed: Option<&Labels>,
     ) -> Result<Self, BrowseError> {
         let proof = Browser::open(client).await?.value_proof(key).await?;
         let mut facts = proof.verify(client.genesis()).map_err(ClientError::unreadable)?;
         let (height, proof) = (facts.block.header().height.0, AnyReceipt::Value(proof));
         let stored = facts.entry.as_ref().map(|entry| entry.value.as_slice());
-        let text = match stored {
-            _ if !discloses => proof.to_json(),
-            Some(stored) => client.disclose(proof, key, stored).await?.to_json(),
-            None => {
+        let text = match (disclosed, stored) {
+            (None, _) => proof.to_json(),
+            (Some(labels), Some(stored)) => labels.disclose(client, proof, (key, stored)).await?,
+            (Some(_), None) => {
                 return Err(BrowseError::NotFound("an absent key has no value to disclose".into()));
             }
         };

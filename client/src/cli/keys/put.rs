@@ -12,6 +12,7 @@ use std::io::IsTerminal as _;
 
 use crate::cli::application::explain_refusal;
 use crate::cli::common::receipt_file::ReceiptTo;
+use crate::cli::common::sealed_for::SealedFor;
 use crate::cli::common::typed::Typed;
 use crate::cli::common::{Common, read_stdin};
 use crate::cli::coordination::lease::parse_id;
@@ -36,6 +37,8 @@ pub(crate) struct Put {
     #[command(flatten)]
     typed: Typed,
     #[command(flatten)]
+    sealed_for: SealedFor,
+    #[command(flatten)]
     receipt: ReceiptTo,
 }
 
@@ -54,7 +57,7 @@ impl Put {
             Some(value) => self.typed.value(value, common)?,
             None => self.read_value().await?,
         };
-        let client = common.connect_for(&self.receipt)?;
+        let client = self.sealed_for.apply(common.connect_for(&self.receipt)?);
         let mut receipt = self.receipt.open(client.genesis()).await?;
         let printed = !receipt.takes_stdout();
         common.writes();

@@ -94,6 +94,11 @@ pub(crate) fn as_json(verified: &Verified<'_>) -> String {
     if let Some((key, value)) = verified.disclosed() {
         json["disclosed"] = merged([bytes("key", key), bytes("value", value)]);
     }
+    if let Some(input) = verified.file.input_disclosure() {
+        let key = if input.key.is_empty() { json!({}) } else { bytes("key", &input.key) };
+        let labels = json!({"claimed_by": input.by, "about": input.about});
+        json["disclosed_input"] = merged([key, labels, bytes("value", &input.opening.value)]);
+    }
     json["height"] = place.height.0.into();
     json["block"] = place.hash.to_string().into();
     json["epoch"] = place.epoch.0.into();
@@ -133,6 +138,16 @@ fn disclosed_rows(verified: &Verified<'_>, row: &mut impl FnMut(&str, String)) {
     if let Some((key, value)) = verified.disclosed() {
         bytes_row("disclosed key", key, row);
         bytes_row("disclosed value", value, row);
+    }
+    if let Some(input) = verified.file.input_disclosure() {
+        bytes_row("disclosed input", &input.opening.value, row);
+        bytes_row("about", input.about.as_bytes(), row);
+        bytes_row("claims to be by", input.by.as_bytes(), row);
+        if input.key.is_empty() {
+            row("sealed in", "the input of the call".to_owned());
+        } else {
+            bytes_row("sealed in the key", &input.key, row);
+        }
     }
 }
 

@@ -7,6 +7,7 @@ use conclave_config::ExitCode;
 use conclave_consensus::clients::receipt::Facts;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::kv::KeyChange;
+use conclave_crypto::envelope::is_marked;
 use serde_json::Value;
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -15,6 +16,7 @@ use super::browsing::{
     author_text, gap_text, no_key, quoted, suspects_json, warn_of_suspects, write_out,
 };
 use super::history::{change_json, last_delete};
+use crate::cli::common::disclosing::Labels;
 use crate::cli::common::receipt_file::VersionOption;
 use crate::cli::common::typed::Typed;
 use crate::cli::common::{Common, closing, require_proofs};
@@ -34,9 +36,11 @@ pub(crate) struct GetReceipt {
     /// The file to write; - is standard output
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
-    /// Adds the plaintext of this sealed value; it reveals no other value
+    /// Adds the plaintext of this sealed value, or of a sealed input in it; it reveals no other value
     #[arg(long, conflicts_with = "receipt_version")]
     disclose: bool,
+    #[command(flatten)]
+    labels: Labels,
     #[command(flatten)]
     format: VersionOption,
     #[command(flatten)]
@@ -58,7 +62,7 @@ impl GetReceipt {
             let text = match &change.change {
                 _ if !self.disclose => self.format.get().text(&receipt.receipt, &client),
                 KeyChange::Put { value, .. } => {
-                    client.disclose(receipt.receipt.clone(), &key, value).await?.to_json()
+                    self.labels.disclose(&client, receipt.receipt.clone(), (&key, value)).await?
                 }
                 KeyChange::Delete => {
                     return Err(BrowseError::NotFound(
@@ -96,7 +100,13 @@ impl GetReceipt {
                 .take_if(|_| !matches!(facts, Ok(Facts::Request(it)) if it.organization.is_some()));
             let (file, author) = (self.out.display(), printable(&author_text(&author)));
             let (key, height) = (quoted(&key), change.position.height);
-            let more = if self.disclose { ", and discloses its value" } else { "" };
+            let more = match &change.change {
+                _ if !self.disclose => "",
+                KeyChange::Put { value, .. } if !is_marked(value) => {
+                    ", and discloses one sealed input"
+                }
+                KeyChange::Put { .. } | KeyChange::Delete => ", and discloses its value",
+            };
             print(
                 format!("{file} proves that {author} {did} {key} in block {height}{more}\n")
                     .as_bytes(),

@@ -17,6 +17,7 @@ use std::collections::BTreeMap;
 
 use super::site::{Reply, Site};
 use crate::cli::common::json_input::check_json;
+use crate::cli::common::sealed_values::with_inputs_opened;
 use crate::cli::deployments::deployment_json;
 
 const EVENTS_SHOWN: u32 = 20;
@@ -77,16 +78,18 @@ async fn events(client: &Client, name: &str) -> Result<Option<Value>, String> {
     let reader = client.clone().with_consistency(client.consistency_of_inquiries());
     let recent =
         reader.recent_events(name, EVENTS_SHOWN).await.map_err(|error| error.to_string())?;
-    let event_json = |Event { id, record, .. }: &Event| {
-        json!({
+    let mut shown = Vec::new();
+    for Event { id, record, .. } in recent.iter().rev() {
+        let data = with_inputs_opened(&reader, record.data.clone().into()).await;
+        shown.push(json!({
             "id": id.to_string(),
             "kind": record.kind,
-            "data": for_terminal(record.data.as_bytes()),
+            "data": for_terminal(&data),
             "organization": record.caller.as_ref().map(|(organization, _)| organization),
             "height": record.position.height.0,
-        })
-    };
-    Ok(Some(recent.iter().rev().map(event_json).collect()))
+        }));
+    }
+    Ok(Some(shown.into()))
 }
 
 /// Replies with samples of an application's calls and queries.
@@ -105,7 +108,10 @@ async fn invoke(State(site): State<Site>, Json(asked): Json<Invocation>) -> Repl
         (Kind::Query, client.query_json(name, input).await)
     };
     Ok(Json(match result {
-        Ok(replied) => result_json(&replied, false, &replied.reply),
+        Ok(replied) => {
+            let reply = with_inputs_opened(client, replied.reply.clone().into()).await;
+            result_json(&replied, false, &String::from_utf8_lossy(&reply))
+        }
         Err(ApplicationError::Refused(refused)) => {
             let text = client.refusal_in_words(&refused.reply, kind, name, input).await;
             result_json(&refused, true, &text)

@@ -25,6 +25,7 @@ use serde_json::{Value, json};
 use super::difference::{boundary, difference};
 use super::site::{Problem, Reply, Site};
 use crate::cli::common::call_text::application_result;
+use crate::cli::common::sealed_values::with_inputs_opened;
 use crate::cli::proofs::block::{account, summary};
 use crate::cli::proofs::browsing::{cut, gap_text, no_key, weaker_mark};
 use crate::cli::proofs::history::history_json;
@@ -99,7 +100,13 @@ async fn keys(State(site): State<Site>, Json(folder): Json<Folder>) -> Reply {
 
 async fn history(State(site): State<Site>, Json(asked): Json<Key>) -> Reply {
     let (key, mut browser) = (from_id(&asked.key), Browser::open(&site.client).await?);
-    let history = browser.history(&key, asked.options()).await?;
+    let mut history = browser.history(&key, asked.options()).await?;
+    let earlier = history.earlier.iter_mut().flatten().flat_map(|it| &mut it.changes);
+    for change in Vec::from_iter(history.current.iter_mut().chain(earlier)) {
+        if let KeyChange::Put { value, .. } = &mut change.change {
+            *value = with_inputs_opened(&site.client, std::mem::take(value)).await;
+        }
+    }
     let changes = |changes: &[Change]| {
         let described = |(at, change)| change_json(change, changes.get(at + 1));
         Value::from_iter(changes.iter().enumerate().map(described))
@@ -148,6 +155,7 @@ async fn whole_history(State(site): State<Site>, Json(asked): Json<Key>) -> Repl
 async fn whole_value(State(site): State<Site>, Json(asked): Json<Version>) -> Reply {
     let (key, stored) = asked.stored(&mut Browser::open(&site.client).await?).await?;
     let value = site.client.open(&key, &stored).await?.map_or(stored, |opening| opening.value);
+    let value = with_inputs_opened(&site.client, value).await;
     Ok(Json(json!({"text": escaped(&value, usize::MAX)})))
 }
 

@@ -72,6 +72,11 @@ fn verdict(bytes: &[u8], genesis: &Genesis) -> Result<Value, Problem> {
     if let Some((key, value)) = verified.disclosed() {
         verdict["disclosed"] = json!({"key": text(key), "value": text(value)});
     }
+    if let Some(input) = verified.file.input_disclosure() {
+        let [value, by, about] =
+            [&input.opening.value[..], input.by.as_bytes(), input.about.as_bytes()].map(text);
+        verdict["input"] = json!({"value": value, "by": by, "about": about});
+    }
     let place = Place::of(facts);
     verdict["genuine"] = true.into();
     verdict["account"] = facts::as_text(&verified).into();

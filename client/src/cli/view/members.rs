@@ -12,6 +12,7 @@ use conclave_consensus::execution::governance::{
 use conclave_crypto::Digest;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 
 use super::site::{Reply, Site};
 use crate::cli::governance::any_proposal::AnyProposal;
@@ -47,6 +48,8 @@ async fn members(State(site): State<Site>) -> Reply {
     let governance::Reply::Clients { clients, more } = listed else {
         return Err("the replicas did not list their clients".into());
     };
+    let keys = Vec::from_iter(clients.iter().map(|it| it.entry.key));
+    let callable = client.callable_by(&keys, client.consistency_of_inquiries()).await?;
     let (state, key) = (&overview.governance, site.owner.as_ref().map(|owner| owner.key));
     let voters = overview.configuration.members.iter().map(|member| replica(member, "voter"));
     let learners = state.learners.values().map(|learner| {
@@ -72,7 +75,7 @@ async fn members(State(site): State<Site>) -> Reply {
         "owner": key,
         "organizations": organizations.collect::<Vec<_>>(),
         "replicas": voters.chain(learners).collect::<Vec<_>>(),
-        "clients": clients.iter().map(client_row).collect::<Vec<_>>(),
+        "clients": clients.iter().map(|it| client_row(it, callable.get(&it.entry.key))).collect::<Vec<_>>(),
         "more_clients": more,
         "proposals": open.collect::<Vec<_>>(),
         "waiting": ([report::waiting(&overview), report::owner_notices(&overview)].into_iter().flatten().collect::<Vec<_>>()),
@@ -149,11 +152,12 @@ fn replica(member: &Member, standing: &str) -> Value {
     json!({ "id": id, "organization": organization, "key": key, "address": address, "standing": standing })
 }
 
-fn client_row(ClientRow { entry, .. }: &ClientRow) -> Value {
+fn client_row(ClientRow { entry, .. }: &ClientRow, calls: Option<&BTreeSet<String>>) -> Value {
     json!({
         "key": entry.key,
         "organization": entry.organization,
         "role": format!("{:?}", entry.role).to_lowercase(),
         "prefix": String::from_utf8_lossy(&entry.prefix),
+        "calls": calls,
     })
 }

@@ -46,6 +46,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use super::common::Common;
+use super::common::sealed_for::SealedFor;
 use super::output::{Failure, print};
 use members::Owner;
 pub use server::Page;
@@ -70,12 +71,14 @@ pub(super) struct View {
     /// has that owner's vote
     #[arg(long, value_name = "HOME")]
     owner: Option<PathBuf>,
+    #[command(flatten)]
+    sealed_for: SealedFor,
 }
 
 impl View {
     pub(super) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
         let mut page = Page::bind(self.listen).await?;
-        let client = common.connect_with_receipts()?;
+        let client = self.sealed_for.apply(common.connect_with_receipts()?);
         if let Some(home) = self.owner {
             let home = ClientHome::load(home)?;
             if home.genesis != *client.genesis() {

@@ -66,29 +66,10 @@ impl Disclosure {
         let commitment = self.opening.commitment(&self.key);
         let is_opened =
             |value: &Vec<u8>| Envelope::parse(value).is_some_and(|it| it.commitment == commitment);
-        if self.stored(&facts).iter().any(is_opened) {
+        if stored(&self.proof, &facts, &self.key).iter().any(is_opened) {
             Ok(facts)
         } else {
             Err(ProofFault::Disclosure.into())
-        }
-    }
-
-    /// The value that the key is proven to have had. No reader ever saw a put in a branch that did not run, or one that its own
-    /// request has undone.
-    fn stored(&self, facts: &Facts) -> Vec<Vec<u8>> {
-        if let Facts::Value(facts) = facts {
-            let entry = facts.entry.iter().filter(|entry| entry.key == self.key);
-            return entry.map(|entry| entry.value.clone()).collect();
-        }
-        let Some(receipt) = self.proof.request() else { return Vec::new() };
-        if mistake!("disclosure-of-any-branch") {
-            let operations = receipt.request.operations().unwrap_or_default();
-            let mut asked: Transaction = wire::decode(operations, usize::MAX).unwrap_or_default();
-            return asked.puts_mut().into_iter().map(|(_, value)| value.clone()).collect();
-        }
-        match changes_of(&self.key, &receipt.request, &receipt.result).pop() {
-            Some(KeyChange::Put { value, .. }) => vec![value],
-            Some(KeyChange::Delete) | None => Vec::new(),
         }
     }
 
@@ -117,10 +98,35 @@ impl Disclosure {
             return Err(ReceiptError::Text(format!("the format is not {FORMAT:?}")));
         }
         let Text { proof, key, value, blinding, .. } = parse(json)?;
-        let proof = AnyReceipt::from_json(&with_lines_of(json, proof.get()))?;
-        if let AnyReceipt::Token(_) = proof {
-            return Err(ReceiptError::Text("its proof is a token file".to_owned()));
-        }
+        let proof = read_proof(json, proof)?;
         Ok(Some(Self::new(proof, key, Opening::new(*blinding.as_bytes(), value))))
     }
+}
+
+/// The value that the key is proven to have had. No reader ever saw a put in a branch that did not run, or one that its own
+/// request has undone.
+pub(super) fn stored(proof: &AnyReceipt, facts: &Facts, key: &[u8]) -> Vec<Vec<u8>> {
+    if let Facts::Value(facts) = facts {
+        let entry = facts.entry.iter().filter(|entry| entry.key == key);
+        return entry.map(|entry| entry.value.clone()).collect();
+    }
+    let Some(receipt) = proof.request() else { return Vec::new() };
+    if mistake!("disclosure-of-any-branch") {
+        let operations = receipt.request.operations().unwrap_or_default();
+        let mut asked: Transaction = wire::decode(operations, usize::MAX).unwrap_or_default();
+        return asked.puts_mut().into_iter().map(|(_, value)| value.clone()).collect();
+    }
+    match changes_of(key, &receipt.request, &receipt.result).pop() {
+        Some(KeyChange::Put { value, .. }) => vec![value],
+        Some(KeyChange::Delete) | None => Vec::new(),
+    }
+}
+
+/// Reads the proof within the text of a disclosure.
+pub(super) fn read_proof(json: &str, proof: &RawValue) -> Result<AnyReceipt, ReceiptError> {
+    let proof = AnyReceipt::from_json(&with_lines_of(json, proof.get()))?;
+    if let AnyReceipt::Token(_) = proof {
+        return Err(ReceiptError::Text("its proof is a token file".to_owned()));
+    }
+    Ok(proof)
 }

@@ -11,8 +11,8 @@
 
 use super::json::{AttestationText, Outline, embedded, parse, pretty, with_lines_of};
 use super::{
-    AnyReceipt, Demand, DemandError, Disclosure, Facts, ReceiptError, RequestFacts, members_up_to,
-    named,
+    AnyReceipt, Demand, DemandError, Disclosure, Facts, InputDisclosure, ReceiptError,
+    RequestFacts, members_up_to, named,
 };
 use crate::common::membership::{Genesis, Member};
 use crate::common::message::BlockHeader;
@@ -36,6 +36,7 @@ pub struct EndorsedReceipt {
     text: String,
     receipt: AnyReceipt,
     disclosure: Option<Disclosure>,
+    input: Option<InputDisclosure>,
     attestations: BTreeMap<ReplicaId, Signature>,
 }
 
@@ -71,16 +72,19 @@ impl EndorsedReceipt {
     }
 
     fn wrapping(json: &str, attestations: Vec<AttestationText>) -> Result<Self, ReceiptError> {
-        let disclosure = Disclosure::from_json(json)?;
-        let receipt = match &disclosure {
-            Some(disclosure) => disclosure.proof.clone(),
-            None => AnyReceipt::from_json(json)?,
+        let input = InputDisclosure::from_json(json)?;
+        let disclosure = if input.is_some() { None } else { Disclosure::from_json(json)? };
+        let receipt = match (&disclosure, &input) {
+            (Some(Disclosure { proof, .. }), _) | (_, Some(InputDisclosure { proof, .. })) => {
+                proof.clone()
+            }
+            (None, None) => AnyReceipt::from_json(json)?,
         };
         if receipt.request().is_none() && !attestations.is_empty() {
             return Err(ReceiptError::Text("no attestation covers a value".to_owned()));
         }
         let attestations = attestations.into_iter().map(|it| (it.replica, it.signature)).collect();
-        Ok(Self { text: json.trim().to_owned(), receipt, disclosure, attestations })
+        Ok(Self { text: json.trim().to_owned(), receipt, disclosure, input, attestations })
     }
 
     /// The text form, which releases before 0.6 refuse.
@@ -101,6 +105,12 @@ impl EndorsedReceipt {
     #[must_use]
     pub fn disclosure(&self) -> Option<&Disclosure> {
         self.disclosure.as_ref()
+    }
+
+    /// The disclosure of a sealed input, if the file is one.
+    #[must_use]
+    pub fn input_disclosure(&self) -> Option<&InputDisclosure> {
+        self.input.as_ref()
     }
 
     /// The header of the request's block, or of the block after which the key had its value.
@@ -144,9 +154,10 @@ impl EndorsedReceipt {
         pins: &[AnyReceipt],
         demand: &Demand,
     ) -> Result<Facts, DemandError> {
-        let facts = match &self.disclosure {
-            Some(disclosure) => disclosure.verify(genesis, pins)?,
-            None => self.receipt.verify(genesis, pins)?,
+        let facts = match (&self.disclosure, &self.input) {
+            (Some(disclosure), _) => disclosure.verify(genesis, pins)?,
+            (_, Some(input)) => input.verify(genesis, pins)?,
+            (None, None) => self.receipt.verify(genesis, pins)?,
         };
         let checkpoint = match &self.receipt {
             AnyReceipt::Certified(it) => Some(&it.checkpoint),

@@ -121,6 +121,9 @@ pub enum ProofFault {
     /// The proof of a disclosure shows no envelope that its value opens.
     #[error("its proof does not show that its key had its value")]
     Disclosure,
+    /// The same for a sealed input.
+    #[error("its proof does not show an envelope with its labels and its value")]
+    InputDisclosure,
 }
 
 impl From<AttestationError> for ReceiptError {

@@ -29,6 +29,7 @@ mod disclosure;
 mod endorsed;
 mod error;
 mod facts;
+mod input_disclosure;
 mod json;
 mod number;
 mod pin;
@@ -46,6 +47,7 @@ pub use disclosure::Disclosure;
 pub use endorsed::EndorsedReceipt;
 pub use error::{ProofFault, ReceiptError};
 pub use facts::{Facts, RequestFacts, ValueFacts, fits_client};
+pub use input_disclosure::InputDisclosure;
 pub use value::ValueProof;
 
 use crate::clients::client::client_session::Proof;

@@ -60,6 +60,13 @@ impl Draft {
         }
     }
 
+    /// The generation by which an organization takes a seal over. It has no recipients yet, and none of the earlier secrets.
+    #[must_use]
+    pub fn taking_over(cluster: Digest, last: &Generation, organization: &str) -> Self {
+        let (number, previous) = (last.number.saturating_add(1), last.fingerprint());
+        Self { number, previous, ..Self::first(cluster, &last.prefix, organization, Vec::new()) }
+    }
+
     /// The prefix.
     #[must_use]
     pub fn prefix(&self) -> &str {
@@ -75,6 +82,11 @@ impl Draft {
     /// The recipients in the order of their names.
     pub fn recipients(&self) -> impl Iterator<Item = &Recipient> {
         self.recipients.values().map(|signed| &signed.value)
+    }
+
+    /// The same with their signatures.
+    pub fn signed_recipients(&self) -> impl Iterator<Item = &Signed<Recipient>> {
+        self.recipients.values()
     }
 
     /// Adds a recipient, or replaces its key. The check cannot be left to the replicas, because even a request that they deny

@@ -77,6 +77,17 @@ pub enum Cause {
         "it is not sealed, so nothing can be wrapped for it; `conclave sealed list` shows those that are"
     )]
     NotSealed,
+    /// The prefix was taken over, and the home has not accepted that. The newest generation has this fingerprint.
+    #[error(
+        "it was taken over; if its new owner confirms the fingerprint {0}, run `conclave sealed accept` with the prefix and that \
+         fingerprint"
+    )]
+    TakenOver(Digest),
+    /// The envelope has none of the secrets since the prefix was taken over.
+    #[error(
+        "the value is not for the present recipients; those from before the prefix was taken over can read it with their keys of that time"
+    )]
+    BeforeTakeover,
 }
 
 impl Cause {

@@ -58,6 +58,20 @@ pub fn open_all(json: &str, open: Opener<'_>) -> serde_json::Result<String> {
     Ok(copy(serde_json::from_str(json)?, open, DEPTH_MAX))
 }
 
+/// The envelopes in a text, at any depth. One that is not JSON has none.
+#[must_use]
+pub fn envelopes_in(json: &[u8]) -> Vec<Wrapped> {
+    let mut found = Vec::new();
+    let note = &mut |it: &Wrapped| {
+        found.push(it.clone());
+        None
+    };
+    if let Ok(value) = serde_json::from_slice(json) {
+        copy(value, note, DEPTH_MAX);
+    }
+    found
+}
+
 /// The JSON of an opening's value; `None` if its sender has sealed something else.
 #[must_use]
 pub fn value_of(opening: &Opening) -> Option<String> {

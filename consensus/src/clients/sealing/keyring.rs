@@ -6,7 +6,6 @@ use super::inputs::Wrapped;
 use crate::common::types::Sequence;
 use crate::execution::governance::extended::Operation;
 use crate::execution::governance::seals::{Generation, Seal, Seals, is_signed_by};
-use crate::execution::kv::{Examined, HasValues};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::envelope::{self, Envelope, Opening, Secret};
 use conclave_crypto::mistake;
@@ -26,6 +25,8 @@ pub struct Keyring {
     digest: Digest,
     /// The newest state of each prefix that the client trusts: the first one that it saw, and whatever follows from that.
     trusted: BTreeMap<String, Seal>,
+    /// The generation of each prefix that the home has last signed or accepted, from which the trusted one descends.
+    accepted: BTreeMap<String, u32>,
     /// The trusted prefixes that the list lacks.
     lost: Vec<Seal>,
     chains: BTreeMap<String, Chain>,
@@ -37,8 +38,10 @@ struct Chain {
     newest: Arc<Signed<Generation>>,
     /// Their fingerprints, and that of the one below them.
     fingerprints: Vec<Digest>,
-    /// The secrets of the newest generation, or of the last one in which the client was a recipient.
+    /// The secrets of the newest generation.
     secrets: Vec<Secret>,
+    /// The secrets from before the client was removed or the prefix was taken over, with which it only reads.
+    former_secrets: Vec<Secret>,
     /// Why the client cannot unwrap the newest generation.
     no_key: Option<String>,
 }
@@ -52,6 +55,7 @@ impl Keyring {
             list: Arc::default(),
             digest: Digest::ZERO,
             trusted: trusted.into_iter().map(|seal| (seal.prefix.clone(), seal)).collect(),
+            accepted: BTreeMap::new(),
             lost: Vec::new(),
             chains: BTreeMap::new(),
         };
@@ -112,9 +116,14 @@ impl Keyring {
         self.find_lost();
     }
 
-    /// Forgets the generations that it could not unwrap, because the client has got another key.
+    /// Notes that the home has signed or accepted this generation, and with it all takeovers up to there.
+    pub fn accept_takeovers(&mut self, seal: &Seal) {
+        self.accepted.insert(seal.prefix.clone(), seal.generation);
+    }
+
+    /// Forgets the generations whose secrets it may lack, because the client has got another key.
     pub fn forget_failures(&mut self) {
-        self.chains.retain(|_, chain| chain.no_key.is_none());
+        self.chains.retain(|_, it| it.no_key.is_none() && it.last_before_takeover().is_none());
     }
 
     /// The read that has to come before a write of this key.
@@ -182,6 +191,7 @@ impl Keyring {
                 fingerprints: vec![fingerprint, previous],
                 no_key: secrets.as_ref().err().cloned(),
                 secrets: secrets.unwrap_or_default(),
+                former_secrets: Vec::new(),
             };
             self.chains.insert(seal.prefix.clone(), chain);
         }
@@ -191,10 +201,10 @@ impl Keyring {
         Ok(())
     }
 
-    /// Takes the secrets that a client had when it was still a recipient of this prefix. It only reads with them.
+    /// Takes the secrets that a client had before it was removed, or the prefix was taken over. It only reads with them.
     pub fn learn_former_secrets(&mut self, prefix: &str, secrets: Vec<Secret>) {
-        if let Some(chain) = self.chains.get_mut(prefix).filter(|it| it.no_key.is_some()) {
-            chain.secrets = secrets;
+        if let Some(chain) = self.chains.get_mut(prefix) {
+            chain.former_secrets = secrets;
         }
     }
 
@@ -248,7 +258,8 @@ impl Keyring {
         Err(cause.under(&seal.prefix))
     }
 
-    /// Encrypts an input of a call for the recipients of a prefix. Nothing may be [missing](Self::missing_to_write).
+    /// Encrypts an input of a call for the recipients of the seal over a prefix, and labels it with that seal.
+    /// Nothing may be [missing](Self::missing_to_write).
     ///
     /// # Errors
     /// As [`Self::secrets_to_write`], and if the prefix is not sealed.
@@ -258,12 +269,13 @@ impl Keyring {
         (by, about): (&str, &str),
         opening: &Opening,
     ) -> Result<Wrapped, SealError> {
-        let secrets =
-            self.secrets_to_write(prefix.as_bytes())?.ok_or(Cause::NotSealed.under(prefix))?;
+        let found =
+            self.secrets_to_write(prefix.as_bytes())?.zip(self.list.over(prefix.as_bytes()));
+        let (secrets, seal) = found.ok_or(Cause::NotSealed.under(prefix))?;
         let secret = secrets.last().ok_or(Cause::Unproven.under(prefix))?;
         let sealed = HEXLOWER.encode(&secret.encrypt(&opening.call_commitment(by, about), opening));
         Ok(Wrapped {
-            prefix: prefix.to_owned(),
+            prefix: seal.prefix.clone(),
             by: by.to_owned(),
             about: about.to_owned(),
             sealed,
@@ -278,35 +290,6 @@ impl Keyring {
         let envelope = Envelope::parse(&bytes)?;
         let secret = self.chains.get(&seal.prefix)?.secret(envelope.secret)?;
         envelope.decrypt(secret, |opening| opening.call_commitment(&wrapped.by, &wrapped.about))
-    }
-
-    /// Checks a value that is to be sent as it is.
-    ///
-    /// # Errors
-    /// If it is plain, and its key lies under a seal.
-    pub fn check_sealed(&self, key: &[u8], value: &[u8]) -> Result<(), SealError> {
-        match self.list.over(key).or_else(|| self.lost_over(key)) {
-            Some(seal) if Envelope::parse(value).is_none() => Err(Cause::Plain.under(&seal.prefix)),
-            Some(_) | None => Ok(()),
-        }
-    }
-
-    /// Checks that a request compares and sorts no sealed values. It may compare with an envelope, which tells nobody anything.
-    ///
-    /// # Errors
-    /// If it does. The request must not be sent then.
-    pub fn check_examined(&self, request: &impl HasValues) -> Result<(), SealError> {
-        for Examined { keys, value } in request.examined() {
-            let mut seals = self.list.prefixes.iter().chain(&self.lost);
-            let Some(seal) = seals.find(|seal| seal.meets(&keys)) else { continue };
-            match value {
-                None => return Err(Cause::Sorted.under(&seal.prefix)),
-                Some(value) if Envelope::parse(value).is_some() => {}
-                Some(_) if mistake!("sealed-value-compared") => {}
-                Some(_) => return Err(Cause::Compared.under(&seal.prefix)),
-            }
-        }
-        Ok(())
     }
 
     /// Decrypts the value of this key; `None` if it is not sealed. Nothing may be [missing](Self::missing_to_read).
@@ -328,6 +311,7 @@ impl Keyring {
                     Some(_) | None => Cause::Damaged,
                 },
                 (None, Some(why)) => Cause::NoKey(why.clone()),
+                (None, None) if chain.last_before_takeover().is_some() => Cause::BeforeTakeover,
                 (None, None) => Cause::Damaged,
             },
         };
@@ -345,6 +329,13 @@ impl Keyring {
     /// Checks that the listed generation is the trusted one, or follows from it under the same signer.
     fn check_trust(&self, seal: &Seal) -> Result<(), Cause> {
         let trusted = self.trusted.get(&seal.prefix).ok_or(Cause::WentBack(seal.fingerprint))?;
+        let abandoned = self.chains.get(&seal.prefix).and_then(Chain::last_before_takeover);
+        let accepted = self.accepted.get(&seal.prefix).copied().unwrap_or(0);
+        if abandoned.is_some_and(|it| it >= accepted)
+            && !mistake!("taken-seal-trusted-at-first-sight")
+        {
+            return Err(Cause::TakenOver(seal.fingerprint));
+        }
         if trusted.signer != seal.signer && !mistake!("other-signer-trusted") {
             return Err(Cause::OtherSigner(seal.fingerprint));
         }
@@ -358,7 +349,12 @@ impl Keyring {
         }
     }
 
-    fn lost_over(&self, key: &[u8]) -> Option<&Seal> {
+    /// The listed seals, and those that the ledger has lost.
+    pub(super) fn known(&self) -> impl Iterator<Item = &Seal> {
+        self.list.prefixes.iter().chain(&self.lost)
+    }
+
+    pub(super) fn lost_over(&self, key: &[u8]) -> Option<&Seal> {
         self.lost.iter().find(|seal| key.starts_with(seal.prefix.as_bytes()))
     }
 
@@ -370,6 +366,10 @@ impl Keyring {
 
 impl Chain {
     fn secret(&self, id: Digest) -> Option<&Secret> {
-        self.secrets.iter().rfind(|secret| secret.id() == id)
+        self.former_secrets.iter().chain(&self.secrets).rfind(|secret| secret.id() == id)
+    }
+
+    fn last_before_takeover(&self) -> Option<u32> {
+        self.newest.value.last_before_takeover()
     }
 }

@@ -2,7 +2,8 @@
 //!
 //! Rivals run the replicas, and even a refused request stays in its block. So only the client can prevent a leak, and it sends
 //! nothing unless it can encrypt. A [`Keyring`] has what a client knows of the seals, says what it still has to read, and encrypts
-//! and decrypts. An owner prepares a change of the recipients as a [`Draft`]. The caller brings the randomness, reads from the
+//! and decrypts. [`Keyring::check_outgoing`] decides what may be sent.
+//! An owner prepares a change of the recipients as a [`Draft`]. The caller brings the randomness, reads from the
 //! cluster and keeps the files.
 //!
 //! [`announced_seals`](super::client::announced_seals) decides whether the keyring's list is current, and a
@@ -13,10 +14,12 @@ mod draft;
 mod error;
 pub mod inputs;
 mod keyring;
+mod outgoing;
 
 pub use draft::Draft;
 pub use error::{Cause, SealError};
 pub use keyring::Keyring;
+pub use outgoing::{Outgoing, Readers, Withheld};
 
 /// A source of bytes that nobody can predict.
 pub type Entropy<'a> = &'a mut dyn FnMut() -> [u8; 32];

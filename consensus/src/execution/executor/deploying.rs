@@ -53,7 +53,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
             self.registry.conclude_configuration(
                 view,
                 vote.2,
-                (proposal, &application),
+                (proposal, &application, &setup),
                 answer.reply.is_ok(),
             );
             answer

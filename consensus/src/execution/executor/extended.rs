@@ -1,4 +1,4 @@
-//! Executes the operations of governance that came with cluster version 4.
+//! Executes the operations of governance from cluster version 4 on.
 
 use super::{Executor, store_motions};
 use crate::common::authorize::Sender;
@@ -9,9 +9,11 @@ use crate::execution::governance::extended::{Denial, Operation, Reply};
 use crate::execution::governance::seals::Generation;
 use crate::execution::kv::ANSWER_BYTES_MAX;
 use crate::execution::overlay::BlockView;
+use crate::execution::registry::Registry;
 use crate::execution::sessions::RequestPosition;
 use crate::execution::state_machine::StateMachine;
 use crate::execution::storage::{Storage, StorageError, TableReader};
+use conclave_crypto::mistake;
 
 impl<S: Storage, M: StateMachine> Executor<S, M> {
     /// Executes a request with the tag of extended governance, and returns its result. That may have `bytes_max` bytes.
@@ -24,11 +26,19 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         bytes_max: usize,
     ) -> Result<Vec<u8>, StorageError> {
         let (key, is_full) = (request.key().client, bytes_max < ANSWER_BYTES_MAX);
-        Ok(match request.operations().and_then(Operation::decode) {
+        Ok(match request.operations().and_then(|it| self.decode_extended(it)) {
             None => Reply::Denied(Denial::Malformed).encode(),
             Some(Operation::AddGeneration(signed)) => {
                 let block = (position.height, timestamp);
                 self.registry.add_generation(view, (key, &signed), block, &self.cluster)?.encode()
+            }
+            Some(Operation::PublishKey(signed)) => self
+                .registry
+                .publish_key(view, (key, &signed), position.height, &self.cluster)
+                .encode(),
+            Some(Operation::AddLimitedClient(client)) => {
+                let added = (request.digest(), &*client);
+                self.registry.add_limited_client(view, (key, sender), added, timestamp)?.encode()
             }
             // The proposer's vote may be the only one needed.
             Some(Operation::Propose(motion)) => {
@@ -48,6 +58,13 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
             }
             Some(_) if is_full => Reply::Denied(Denial::BlockFull).encode(),
             Some(read) => self.read_extended(&*view, &read)?.encode(),
+        })
+    }
+
+    /// Reads an operation; `None` if it is malformed, or of a later version than the cluster's.
+    pub(super) fn decode_extended(&self, operations: &[u8]) -> Option<Operation> {
+        Operation::decode(operations).filter(|it| {
+            self.configuration().has(it.since()) || mistake!("version-5-before-switch")
         })
     }
 
@@ -73,7 +90,18 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
             Operation::ListEventPrefixes => {
                 Reply::EventPrefixes(self.registry.event_prefixes().clone())
             }
-            Operation::AddGeneration(_) | Operation::Propose(_) => Reply::Denied(Denial::Malformed),
+            Operation::ShowKey(organization) => {
+                Reply::Key(Registry::published_key(state, organization)?)
+            }
+            Operation::ListCallable(clients) if clients.len() <= governance::CLIENTS_PER_PAGE => {
+                let limited = |key| Some((key, self.registry.callable_by(&key)?.clone()));
+                Reply::Callable(clients.iter().copied().filter_map(limited).collect())
+            }
+            Operation::ListCallable(_)
+            | Operation::AddGeneration(_)
+            | Operation::Propose(_)
+            | Operation::PublishKey(_)
+            | Operation::AddLimitedClient(_) => Reply::Denied(Denial::Malformed),
         })
     }
 }

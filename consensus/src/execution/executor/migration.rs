@@ -23,8 +23,10 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         if before < ClusterVersion::THIRD && self.configuration().has(ClusterVersion::THIRD) {
             self.begin_version_3(view, height)?;
         }
-        if before < ClusterVersion::FOURTH && self.configuration().has(ClusterVersion::FOURTH) {
-            self.registry.record_switch(view, ClusterVersion::FOURTH, height);
+        for version in [ClusterVersion::FOURTH, ClusterVersion::FIFTH] {
+            if before < version && self.configuration().has(version) {
+                self.registry.record_switch(view, version, height);
+            }
         }
         Ok(())
     }

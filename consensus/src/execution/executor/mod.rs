@@ -534,6 +534,9 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         }
         let context = Context { height: place.height, timestamp, client, limits, answer_bytes_max };
         if self.is_for_application(operations) {
+            if let Some(refusal) = self.registry.refusal_of_call(&client.key, operations) {
+                return Ok(Outcome::Refused(refusal));
+            }
             let result = self.call_application(view, &context, place, &mut block.fuel, operations);
             return result.map(Outcome::Executed);
         }

@@ -7,13 +7,14 @@ use crate::common::outcome::{Found, State};
 use crate::common::types::ClientId;
 use crate::common::wire;
 use crate::execution::applications::{Inquiry, Kind, Request};
-use crate::execution::governance::{Operation, extended};
+use crate::execution::governance::Operation;
 use crate::execution::kv::call::{Call, CallError, Reply};
 use crate::execution::kv::{Answer, BlockBudget, is_refused_by_full_block};
 use crate::execution::overlay::BlockView;
 use crate::execution::sessions::RequestPosition;
 use crate::execution::state_machine::{Context, StateMachine};
 use crate::execution::storage::{Storage, StorageError};
+use conclave_application::Input;
 use conclave_application::fuel::CALL_MAX;
 
 impl<S: Storage, M: StateMachine> Executor<S, M> {
@@ -41,7 +42,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         let (height, timestamp) = (self.tip.height, self.tip.timestamp);
         let found = |answer| Found::State(State { height, timestamp, answer });
         if self.is_governance(operations) {
-            if let Some(read) = extended::Operation::decode(operations).filter(|it| it.is_read()) {
+            if let Some(read) = self.decode_extended(operations).filter(|it| it.is_read()) {
                 return Ok(found(self.read_extended(&*self.storage, &read)?.encode()));
             }
             return Ok(match Operation::decode(operations) {
@@ -54,6 +55,11 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
             });
         }
         let inquiry = Inquiry::decode(operations);
+        if let Some(Inquiry::DryRun { application, input: Input::Call, .. }) = &inquiry
+            && let Err(refusal) = authorize::call(self.registry.callable_by(client), application)
+        {
+            return Ok(found(wire::encode(&Answer::Refused(refusal))));
+        }
         let (timed_query, timestamp) = match &inquiry {
             Some(Inquiry::Query { application, json, time }) => {
                 (Some(Request { kind: Kind::Query, application, json }), timestamp.max(*time))

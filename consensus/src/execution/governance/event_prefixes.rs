@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// The prefix of each application's events, by the application's name. It is closed to writers by the first module that imports
-/// a function for events, and never opens again.
+/// a function for events, or by a second reservation, and never opens again.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct EventPrefixes(pub BTreeMap<String, String>);

@@ -4,20 +4,29 @@
 //! of an earlier version refuses them as it refuses any malformed transaction. A variant is only ever added at the end.
 
 use super::seals::{
-    GENERATIONS_MAX, Generation, OWN_SEALS_MAX, PREFIX_BYTES_MAX, RECIPIENTS_MAX, SEALS_MAX, Seals,
+    GENERATIONS_MAX, Generation, OWN_SEALS_MAX, PREFIX_BYTES_MAX, RECIPIENTS_MAX, Recipient,
+    SEALS_MAX, Seals,
 };
 use super::{Closed, EventPrefixes, Proposal};
+use crate::common::join::Join;
+use crate::common::membership::Role;
+use crate::common::types::ClientId;
+use crate::common::version::ClusterVersion;
 use crate::common::{tagged, wire};
 use conclave_crypto::signature::Signed;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+
+/// The most applications to which a client can be limited, so that a page of clients fits into a reply.
+pub const CALLABLE_MAX: usize = 32;
 
 /// An operation. It takes effect as a whole, or is denied and changes nothing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Operation {
-    /// Seals a prefix, or changes its recipients. The generation's signer sends it.
+    /// Seals a prefix, changes its recipients, or takes it over. The generation's signer sends it.
     AddGeneration(Box<Signed<Generation>>),
     /// Reads the list of seals.
     ListSeals,
@@ -42,6 +51,29 @@ pub enum Operation {
     ListProposals,
     /// Reads the prefixes of events.
     ListEventPrefixes,
+    /// Replaces an organization's encryption key. The recipient's signer sends it.
+    PublishKey(Box<Signed<Recipient>>),
+    /// Reads the key that this organization has last published.
+    ShowKey(String),
+    /// Registers a client that may call only some applications. Its result is a [reply](super::Reply) of the released kind.
+    AddLimitedClient(Box<LimitedClient>),
+    /// Reads the applications of those of these clients that are limited.
+    ListCallable(Vec<ClientId>),
+}
+
+/// A new client, and the applications that it may call.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct LimitedClient {
+    /// Its join file.
+    pub join: Signed<Join>,
+    /// Its role.
+    pub role: Role,
+    /// The prefix of the keys that it may write.
+    #[serde(with = "serde_bytes")]
+    pub prefix: Vec<u8>,
+    /// The names of the applications, which need not be deployed yet.
+    pub applications: Vec<String>,
 }
 
 /// A decision that needs a quorum of votes.
@@ -87,6 +119,10 @@ pub enum Reply {
     Proposals(Proposals),
     /// The prefixes of events.
     EventPrefixes(EventPrefixes),
+    /// An organization's published key, if it has one.
+    Key(Option<Box<Signed<Recipient>>>),
+    /// The applications of each limited client.
+    Callable(BTreeMap<ClientId, BTreeSet<String>>),
 }
 
 /// Why an operation changed nothing. Its encoding holds no sentence, so the wording may change between releases.
@@ -147,6 +183,14 @@ pub enum Denial {
     /// There is no such generation.
     #[error("the prefix has no such generation")]
     UnknownGeneration,
+    /// The seal's organization is still a member, so only it can take over, and only from an owner that was replaced.
+    #[error(
+        "the seal belongs to {0:?}; it can be taken over by that organization once its signer is no longer an owner, or by another once it is expelled"
+    )]
+    NotAbandoned(String),
+    /// This recipient may write under the prefix, and so has the first claim to it.
+    #[error("{0:?} is a recipient and holds the prefix, so only a recipient can take it over")]
+    RecipientComesFirst(String),
 }
 
 impl Operation {
@@ -166,7 +210,52 @@ impl Operation {
     /// Whether it changes nothing, and so need not be ordered.
     #[must_use]
     pub fn is_read(&self) -> bool {
-        !matches!(self, Self::AddGeneration(_) | Self::Propose(_))
+        match self {
+            Self::AddGeneration(_)
+            | Self::Propose(_)
+            | Self::PublishKey(_)
+            | Self::AddLimitedClient(_) => false,
+            Self::ListSeals
+            | Self::ShowGeneration { .. }
+            | Self::CheckPrefix { .. }
+            | Self::ListProposals
+            | Self::ListEventPrefixes
+            | Self::ShowKey(_)
+            | Self::ListCallable(_) => true,
+        }
+    }
+
+    /// The first cluster version that executes it. Earlier ones deny it as malformed.
+    #[must_use]
+    pub fn since(&self) -> ClusterVersion {
+        match self {
+            Self::AddGeneration(_)
+            | Self::ListSeals
+            | Self::ShowGeneration { .. }
+            | Self::CheckPrefix { .. }
+            | Self::Propose(_)
+            | Self::ListProposals
+            | Self::ListEventPrefixes => ClusterVersion::FOURTH,
+            Self::PublishKey(_)
+            | Self::ShowKey(_)
+            | Self::AddLimitedClient(_)
+            | Self::ListCallable(_) => ClusterVersion::FIFTH,
+        }
+    }
+}
+
+impl LimitedClient {
+    /// The client of this join file.
+    #[must_use]
+    pub fn new(join: Signed<Join>, role: Role, prefix: Vec<u8>, applications: Vec<String>) -> Self {
+        Self { join, role, prefix, applications }
+    }
+
+    /// The operation that would add it without a limit.
+    #[must_use]
+    pub fn unlimited(&self) -> super::Operation {
+        let Self { join, role, prefix, .. } = self.clone();
+        super::Operation::AddClient { join, role, prefix }
     }
 }
 
@@ -204,7 +293,8 @@ impl fmt::Display for Operation {
             Self::AddGeneration(signed) => {
                 let Generation { prefix, number, .. } = &signed.value;
                 let names = Vec::from_iter(signed.value.recipients().map(|it| &it.organization));
-                write!(out, "seal {prefix:?} for {names:?}, as generation {number}")
+                let verb = if signed.value.is_takeover() { "take over" } else { "seal" };
+                write!(out, "{verb} {prefix:?} for {names:?}, as generation {number}")
             }
             Self::ListSeals => write!(out, "list the sealed prefixes"),
             Self::ShowGeneration { prefix, number } => {
@@ -216,6 +306,23 @@ impl fmt::Display for Operation {
             Self::Propose(motion) => write!(out, "propose to {motion}"),
             Self::ListProposals => write!(out, "list the proposals to configure"),
             Self::ListEventPrefixes => write!(out, "list the prefixes of events"),
+            Self::PublishKey(signed) => write!(
+                out,
+                "publish key {} of {:?}",
+                signed.value.number, signed.value.organization
+            ),
+            Self::ShowKey(organization) => write!(out, "show the key of {organization:?}"),
+            Self::AddLimitedClient(client) => client.fmt(out),
+            Self::ListCallable(_) => write!(out, "list the applications that clients may call"),
+        }
+    }
+}
+
+impl fmt::Display for LimitedClient {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.applications[..] {
+            [] => write!(out, "{}, which may call no application", self.unlimited()),
+            names => write!(out, "{}, which may call only {names:?}", self.unlimited()),
         }
     }
 }
@@ -229,6 +336,9 @@ impl fmt::Display for Reply {
             Self::Generation(signed) => write!(out, "fingerprint {}", signed.value.fingerprint()),
             Self::Proposals(listed) => write!(out, "open proposals: {}", listed.open.len()),
             Self::EventPrefixes(listed) => write!(out, "prefixes of events: {}", listed.0.len()),
+            Self::Key(Some(signed)) => write!(out, "key {}", signed.value.number),
+            Self::Key(None) => write!(out, "no key"),
+            Self::Callable(listed) => write!(out, "limited clients: {}", listed.len()),
         }
     }
 }

@@ -26,6 +26,7 @@ mod recovery;
 mod reply;
 pub mod seals;
 mod state;
+pub mod takeover;
 mod words;
 
 pub use denial::Denial;

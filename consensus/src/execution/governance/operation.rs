@@ -296,6 +296,15 @@ impl FirstKeys {
 }
 
 impl Motion {
+    /// Whether it deploys this application with another setup than this one. An empty setup sets nothing, and so undoes nothing.
+    #[must_use]
+    pub fn undoes(&self, application: &str, setup: &str) -> bool {
+        let harmless = ["", "null", "{}", setup.trim_ascii()];
+        self.deployment().is_some_and(|(it, _)| {
+            it.application == application && !harmless.contains(&it.setup.trim_ascii())
+        })
+    }
+
     /// The join file of the owner that it names.
     #[must_use]
     pub fn owner_join(&self) -> Option<&Signed<Join>> {

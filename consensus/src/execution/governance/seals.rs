@@ -26,7 +26,7 @@ pub const OWN_SEALS_MAX: usize = 64;
 pub const SEALS_MAX: usize = 4096;
 /// The most recipients of a generation.
 pub const RECIPIENTS_MAX: usize = 32;
-/// The most generations of a prefix.
+/// The most generations of a prefix since it was sealed or taken over.
 pub const GENERATIONS_MAX: u32 = 256;
 /// The most secrets of a generation, with those of earlier clusters, so that it fits into a request.
 pub const SECRETS_MAX: usize = 1024;
@@ -34,6 +34,8 @@ pub const SECRETS_MAX: usize = 1024;
 pub const FORMER_KEYS_MAX: usize = 1024;
 /// The most by which a key's number exceeds its predecessor's. Otherwise the thief of an owner's key could take the highest one.
 pub const KEY_NUMBER_STEP_MAX: u32 = 1000;
+/// The highest number of a published key. A thief can publish without end, so the numbers above are left to recipient files.
+pub const PUBLISHED_NUMBER_MAX: u32 = (1 << 31) - 1;
 
 /// The first byte of the key of each generation's row in [`Table::Coordination`]. The number (4, big endian) and the prefix follow.
 pub const GENERATION_ROWS: u8 = b'g';
@@ -67,7 +69,7 @@ pub struct Generation {
     pub number: u32,
     /// The fingerprint of the generation before it, or zero.
     pub previous: Digest,
-    /// The ids of all secrets so far. The last one is new, and encrypts what is written from now on.
+    /// The ids of all secrets since the prefix was sealed or taken over. The last one is new, and encrypts what is written from now on.
     pub secrets: Vec<Digest>,
     /// The recipients in the order of their names.
     pub wraps: Vec<Wrap>,
@@ -104,11 +106,11 @@ pub struct FormerKey {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Seals {
-    /// The height of the last change; 0 if there are no seals.
+    /// The height of the last change; 0 if there was none.
     pub changed: Sequence,
     /// The seals in the order of their prefixes, which do not overlap.
     pub prefixes: Vec<Seal>,
-    /// The newest key of each organization that a generation has named.
+    /// The newest key of each organization that was published, or that a generation has named.
     pub keys: Vec<NewestKey>,
 }
 
@@ -203,7 +205,8 @@ impl Generation {
     /// # Errors
     /// The limit that it exceeds, or [`Denial::Malformed`].
     pub fn check_form(&self) -> Result<(), Denial> {
-        if self.number > GENERATIONS_MAX || self.secrets.len() > SECRETS_MAX {
+        let count = self.number - self.last_before_takeover().unwrap_or(0);
+        if count > GENERATIONS_MAX || self.secrets.len() > SECRETS_MAX {
             return Err(Denial::TooManyGenerations);
         }
         if self.wraps.len() > RECIPIENTS_MAX {
@@ -315,13 +318,13 @@ impl Seals {
         self.over(prefix).or_else(|| self.prefixes.get(below).filter(|it| it.overlaps(prefix)))
     }
 
-    /// The newest key of an organization, if any generation has named one.
+    /// The newest key of an organization, if the ledger knows one.
     #[must_use]
     pub fn newest_key(&self, organization: &str) -> Option<&NewestKey> {
         self.keys.iter().find(|key| key.organization == organization)
     }
 
-    /// Whether some prefix has a later key of this recipient's organization.
+    /// Whether the ledger has a later key of this recipient's organization.
     #[must_use]
     pub fn has_replaced(&self, recipient: &Recipient) -> bool {
         self.newest_key(&recipient.organization).is_some_and(|it| it.number > recipient.number)
@@ -366,15 +369,17 @@ impl Seals {
             Ok(at) => self.prefixes[at] = seal,
             Err(at) => self.prefixes.insert(at, seal),
         }
-        for Recipient { organization, number, owner, .. } in generation.recipients() {
-            let key =
-                NewestKey { organization: organization.clone(), number: *number, owner: *owner };
-            match self.keys.binary_search_by(|it| it.organization.cmp(organization)) {
-                Ok(at) if self.keys[at].number < *number => self.keys[at] = key,
-                Ok(_) => {}
-                Err(at) => self.keys.insert(at, key),
-            }
-        }
+        generation.recipients().for_each(|it| self.note_key(it));
         self.changed = height;
+    }
+
+    /// Makes this key the newest of its organization, unless a later one is known.
+    pub(crate) fn note_key(&mut self, Recipient { organization, number, owner, .. }: &Recipient) {
+        let key = NewestKey { organization: organization.clone(), number: *number, owner: *owner };
+        match self.keys.binary_search_by(|it| it.organization.cmp(organization)) {
+            Ok(at) if self.keys[at].number < *number => self.keys[at] = key,
+            Ok(_) => {}
+            Err(at) => self.keys.insert(at, key),
+        }
     }
 }

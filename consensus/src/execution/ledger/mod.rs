@@ -74,8 +74,10 @@ pub const FORMAT: u32 = 1;
 pub const CONSENTED_FORMAT: u32 = 3;
 /// The format of a ledger whose operator has consented to cluster version 3.
 const VERSION_3_FORMAT: u32 = 4;
-/// The format of a ledger whose operator has consented to cluster version 4, and the highest that this build reads.
-pub const NEWEST_FORMAT: u32 = 5;
+/// The format of a ledger whose operator has consented to cluster version 4.
+const VERSION_4_FORMAT: u32 = 5;
+/// The format of a ledger whose operator has consented to cluster version 5, and the highest that this build reads.
+pub const NEWEST_FORMAT: u32 = 6;
 
 /// The format of a ledger that may hold blocks of this version. Releases that lack the version refuse to open it.
 #[must_use]
@@ -85,6 +87,7 @@ pub fn format_of(version: ClusterVersion) -> u32 {
         ClusterVersion::GOVERNED => CONSENTED_FORMAT,
         _ if mistake!("consent-keeps-format-3") => CONSENTED_FORMAT,
         ClusterVersion::THIRD => VERSION_3_FORMAT,
+        ClusterVersion::FOURTH => VERSION_4_FORMAT,
         _ => NEWEST_FORMAT,
     }
 }

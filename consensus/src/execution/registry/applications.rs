@@ -1,11 +1,11 @@
 //! Reserving prefixes for applications, and deploying and suspending them. The executor runs their code.
 
 use super::governed::{Update, check_text};
-use super::{APPLICATIONS, DEPLOYED, EVENT_PREFIXES, Registry, parse, row_key};
+use super::{APPLICATIONS, DEPLOYED, Registry, parse, row_key};
 use crate::common::types::{Sequence, Timestamp};
 use crate::common::version::ClusterVersion;
 use crate::common::wire;
-use crate::execution::applications::{EventId, Failure};
+use crate::execution::applications::Failure;
 use crate::execution::governance::{
     APPLICATIONS_MAX, ClosedPrefixes, Closing, Denial, Deploy, DeployRun, Deployment, Deployments,
     EventPrefixes, Motion, SETUP_BYTES_MAX,
@@ -35,43 +35,6 @@ impl Registry {
 
     pub(crate) fn closed_prefixes(&self) -> ClosedPrefixes<'_> {
         ClosedPrefixes(&self.deployments, &self.event_prefixes)
-    }
-
-    /// The reason why this deployment's module cannot have events, if there is one. The ledger records these words.
-    pub(crate) fn refusal_of_events(
-        &self,
-        view: &dyn TableReader,
-        Deploy { application, prefix, .. }: &Deploy,
-    ) -> Result<Option<Failure>, StorageError> {
-        let prefix = EventPrefixes::beside(prefix);
-        let (bytes, longest) = (prefix.as_bytes(), EventId::key(&prefix, 0).len());
-        let obstacle = if self.event_prefixes.0.contains_key(application) {
-            return Ok(None);
-        } else if self.closed_prefixes().overlaps(bytes) {
-            "overlaps that of another application"
-        } else if self.seals.overlapping(bytes).is_some() {
-            "overlaps a sealed one"
-        } else if self.configuration().is_some_and(|it| longest > it.limits.key_bytes_max as usize)
-        {
-            "is too long for key_bytes_max"
-        } else if has_keys(view, bytes)? && !mistake!("events-over-foreign-keys") {
-            "has keys"
-        } else {
-            return Ok(None);
-        };
-        Ok(Some(Failure::Refused(format!("its events need the prefix {prefix}, which {obstacle}"))))
-    }
-
-    /// Closes the prefix of this deployment's events to writers, unless it is closed.
-    pub(crate) fn close_event_prefix(&mut self, view: &mut dyn StateView, deploy: &Deploy) {
-        let prefix = EventPrefixes::beside(&deploy.prefix);
-        if self.event_prefixes.0.insert(deploy.application.clone(), prefix).is_none() {
-            view.set(
-                Table::Registry,
-                EVENT_PREFIXES.to_vec(),
-                Some(wire::encode(&self.event_prefixes)),
-            );
-        }
     }
 
     /// Each run of this application's `deploy` since the switch to version 3, the oldest first.
@@ -166,7 +129,11 @@ impl Registry {
 impl Update<'_> {
     pub(super) fn check_reservation(&self, application: &str, prefix: &str) -> Result<(), Denial> {
         match self.deployments.0.get(application) {
-            Some(known) if known.prefix == prefix => Err(Denial::NoChange),
+            Some(known) if known.prefix == prefix => {
+                let closes_events = self.configuration.has(ClusterVersion::FIFTH)
+                    && !self.event_prefixes.0.contains_key(application);
+                if closes_events { Ok(()) } else { Err(Denial::NoChange) }
+            }
             Some(known) => Err(Denial::OtherPrefix(known.prefix.clone())),
             None => self.check_new_application(application, prefix),
         }

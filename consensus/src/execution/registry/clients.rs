@@ -49,6 +49,7 @@ impl Update<'_> {
         self.view.set(Table::Registry, client_key(&key), Some(wire::encode(&entry)));
         self.clients.insert(key, Arc::new(entry));
         self.set_added_by(key, Some(by));
+        self.inherit_callable(key, &by);
     }
 
     /// Checks the keys that come with this replica. Its organization must be new, or it would lose its prefixes.
@@ -132,6 +133,7 @@ impl Update<'_> {
         let organization = self.clients.remove(&key).map(|it| it.organization.clone().into_bytes());
         self.view.set(Table::Registry, former_client_key(&key), organization);
         self.set_added_by(key, None);
+        self.set_callable(key, None);
         self.revoked.push(key);
     }
 

@@ -5,8 +5,11 @@ use super::governed::Update;
 use super::proposals::{Lists, Votable};
 use crate::common::authorize::Sender;
 use crate::common::types::{ClientId, Timestamp};
+use crate::common::version::ClusterVersion;
 use crate::execution::governance::extended::{ListedMotion, Motion, Proposals};
-use crate::execution::governance::{Closed, Closing, Denial, Proposal, Reply, SETUP_BYTES_MAX};
+use crate::execution::governance::{
+    self, Closed, Closing, Denial, Proposal, Reply, SETUP_BYTES_MAX,
+};
 use crate::execution::state_machine::StateView;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::{mistake, reached};
@@ -46,7 +49,7 @@ impl Registry {
         &mut self,
         view: &mut dyn StateView,
         now: Timestamp,
-        (proposal, application): (Digest, &str),
+        (proposal, application, setup): (Digest, &str, &str),
         succeeded: bool,
     ) {
         self.update(view, now, |update| {
@@ -58,12 +61,22 @@ impl Registry {
             if succeeded {
                 reached!("an application is configured");
                 update.void_configurations(application);
+                update.void_upgrades(application, setup);
             }
         });
     }
 }
 
 impl Update<'_> {
+    /// Voids the open upgrades that would undo this configuration.
+    fn void_upgrades(&mut self, application: &str, setup: &str) {
+        if self.configuration.has(ClusterVersion::FIFTH) && !mistake!("old-upgrade-stays-open") {
+            self.close_where::<governance::Motion>(Closing::Void, |_, it| {
+                it.motion.undoes(application, setup)
+            });
+        }
+    }
+
     /// Voids the open proposals to configure this application, after it has changed. A forgotten one could otherwise restore
     /// an old setting.
     pub(super) fn void_configurations(&mut self, name: &str) {

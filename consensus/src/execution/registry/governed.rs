@@ -49,10 +49,11 @@ pub(super) struct Update<'a> {
     pub(super) state: &'a mut Governance,
     pub(super) clients: &'a mut BTreeMap<ClientId, Arc<ClientEntry>>,
     pub(super) added_by: &'a mut BTreeMap<ClientId, ClientId>,
+    pub(super) callable: &'a mut BTreeMap<ClientId, BTreeSet<String>>,
     former_keys: &'a mut BTreeSet<PublicKey>,
     pub(super) revoked: &'a mut Vec<ClientId>,
     pub(super) deployments: &'a mut Deployments,
-    pub(super) event_prefixes: &'a EventPrefixes,
+    pub(super) event_prefixes: &'a mut EventPrefixes,
     pub(super) extended_proposals: &'a mut Proposals,
     pub(super) runs: &'a mut BTreeMap<String, Vec<DeployRun>>,
     pub(super) seals: &'a Seals,
@@ -171,6 +172,11 @@ impl Registry {
         {
             return Ok(Reply::Denied(Denial::PrefixHasKeys));
         }
+        if *sender == Sender::Owner
+            && let Some(denial) = self.denial_of_reserving_events(&*view, &operation)?
+        {
+            return Ok(Reply::Denied(denial));
+        }
         let reply = self.update(view, now, |update| update.run(key, sender, request, operation));
         Ok(reply.unwrap_or(Err(Denial::NotAuthorized)).unwrap_or_else(Reply::Denied))
     }
@@ -272,10 +278,11 @@ impl Registry {
             state: &mut governed.state,
             clients: &mut self.clients,
             added_by: &mut self.added_by,
+            callable: &mut self.callable,
             former_keys: &mut self.former_keys,
             revoked: &mut self.revoked,
             deployments: &mut self.deployments,
-            event_prefixes: &self.event_prefixes,
+            event_prefixes: &mut self.event_prefixes,
             extended_proposals: &mut self.extended_proposals,
             runs: &mut self.runs,
             seals: &self.seals,

@@ -2,13 +2,14 @@
 //!
 //! Replicated state in [`Table::Registry`], written from genesis at height 0. It changes when a [`Change`] in a block
 //! takes effect, and from cluster version 2 on by the operations of [`governance`](super::governance). It is small, so
-//! the executor holds all of it parsed, except for evidence, names and revoked clients.
+//! the executor holds all of it parsed, except for evidence, names, published keys and revoked clients.
 //!
 //! | key                                | value                                            |
 //! |------------------------------------|--------------------------------------------------|
 //! | `added-by/`, client's key (32)     | the key of the admin or owner that added it (32) |
 //! | `applications`                     | [`Deployments`], wire encoding; absent until there is one |
 //! | `base`                             | the block after which the epoch in force began (8, little endian) |
+//! | `callable/`, client's key (32)     | the applications of a limited client, wire encoding; from version 5 on |
 //! | `client/`, key (32)                | [`ClientEntry`], wire encoding                   |
 //! | `deployed/`, application's name    | the list of each [`DeployRun`], wire encoding; from version 3 on |
 //! | `event-prefixes`                   | [`EventPrefixes`], wire encoding; absent until there is one |
@@ -21,17 +22,20 @@
 //! | `name/`, client's key (32)         | its name; from version 3 on                      |
 //! | `organization/`, index (4, BE)     | the name of an organization of the genesis       |
 //! | `proposals`                        | the extended [`Proposals`], wire encoding; absent until there is one |
+//! | `recipient/`, organization's name  | its published encryption key, wire encoding; from version 5 on |
 //! | `rejoin/`, replica (2, BE)         | ledger time of its last Rejoin (8, little endian)|
 //! | `seals`                            | [`Seals`], wire encoding; absent until there is one |
 //! | `version/`, version (4, BE)        | the height of the block that switched to it (8, little endian); from version 3 on |
 //!
 //! `governed` dispatches operations to `applications`, `clients`, `owners`, `proposals` and `replicas`; `steps` computes the voters and
 //! limits that follow from a pending change. `seals` executes the operations on sealed prefixes, and `configuring` has the motion to
-//! configure an application.
+//! configure an application. `callable` limits clients to some applications, and `events` closes the prefixes of events.
 
 mod applications;
+mod callable;
 mod clients;
 mod configuring;
+mod events;
 mod governed;
 mod modules;
 mod owners;
@@ -69,6 +73,7 @@ pub(crate) use applications::stored_deployments;
 const ADDED_BY: &[u8] = b"added-by/";
 const APPLICATIONS: &[u8] = b"applications";
 const BASE: &[u8] = b"base";
+const CALLABLE: &[u8] = b"callable/";
 const CLIENT: &[u8] = b"client/";
 const DEPLOYED: &[u8] = b"deployed/";
 const EVENT_PREFIXES: &[u8] = b"event-prefixes";
@@ -81,6 +86,7 @@ const MODULE: &[u8] = b"module/";
 const NAME: &[u8] = b"name/";
 const ORGANIZATION: &[u8] = b"organization/";
 const PROPOSALS: &[u8] = b"proposals";
+const RECIPIENT: &[u8] = b"recipient/";
 const REJOIN: &[u8] = b"rejoin/";
 const SEALS: &[u8] = b"seals";
 const VERSION: &[u8] = b"version/";
@@ -99,6 +105,7 @@ pub struct Registry {
     rejoins: BTreeMap<ReplicaId, Timestamp>,
     governed: Option<Governed>,
     added_by: BTreeMap<ClientId, ClientId>,
+    callable: BTreeMap<ClientId, BTreeSet<String>>,
     former_keys: BTreeSet<PublicKey>,
     deployments: Deployments,
     event_prefixes: EventPrefixes,
@@ -323,6 +330,7 @@ struct Rows {
     rejoins: BTreeMap<ReplicaId, Timestamp>,
     governed: Option<Governed>,
     added_by: BTreeMap<ClientId, ClientId>,
+    callable: BTreeMap<ClientId, BTreeSet<String>>,
     former_keys: BTreeSet<PublicKey>,
     deployments: Deployments,
     event_prefixes: EventPrefixes,
@@ -372,9 +380,14 @@ impl Rows {
         } else if let Some(client) = key.strip_prefix(ADDED_BY) {
             self.added_by
                 .insert(parse("a client's key", client)?, parse("an admin's key", &value)?);
+        } else if let Some(client) = key.strip_prefix(CALLABLE) {
+            self.callable
+                .insert(parse("a client's key", client)?, parse("its applications", &value)?);
         } else if let Some(former) = key.strip_prefix(FORMER_KEY) {
             self.former_keys.insert(parse("a former replica's key", former)?);
-        } else if ![EVIDENCE, FORMER_CLIENT, NAME].iter().any(|unparsed| key.starts_with(unparsed))
+        } else if ![EVIDENCE, FORMER_CLIENT, NAME, RECIPIENT]
+            .iter()
+            .any(|unparsed| key.starts_with(unparsed))
         {
             return Err(corrupt("a row's key"));
         }
@@ -390,6 +403,7 @@ impl Rows {
             rejoins,
             governed,
             added_by,
+            callable,
             former_keys,
             deployments,
             event_prefixes,
@@ -412,6 +426,7 @@ impl Rows {
             rejoins,
             governed,
             added_by,
+            callable,
             former_keys,
             deployments,
             event_prefixes,

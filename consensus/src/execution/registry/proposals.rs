@@ -252,9 +252,7 @@ impl Update<'_> {
             Motion::RemoveOrganization { name } => self.remove_organization(name),
             Motion::SetLimit { name, value } => self.enqueue(Step::Limit { name, value }),
             Motion::SetOwner { replica, owner } => self.set_owner(replica, owner.value.key),
-            Motion::ReservePrefix { application, prefix } => {
-                self.set_application(application, prefix, None);
-            }
+            Motion::ReservePrefix { application, prefix } => self.reserve(application, prefix),
             // The executor carries these out, since they change the store.
             Motion::Recover { .. } | Motion::Compact { .. } => {}
             Motion::Deploy(deploy)

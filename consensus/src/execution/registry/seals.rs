@@ -1,13 +1,15 @@
-//! Sealing prefixes, and changing their recipients.
+//! Sealing prefixes, changing their recipients, taking them over, and publishing keys.
 
 use super::applications::has_keys;
 use super::governed::Governed;
-use super::{Registry, SEALS};
+use super::{RECIPIENT, Registry, SEALS, parse, row_key};
 use crate::common::types::{ClientId, Sequence, Timestamp};
+use crate::common::version::ClusterVersion;
 use crate::common::wire;
 use crate::execution::governance::extended::{Denial, Reply};
 use crate::execution::governance::seals::{
-    Generation, OWN_SEALS_MAX, PREFIX_BYTES_MAX, SEALS_MAX, Seal, Seals, is_signed_by,
+    GENERATIONS_MAX, Generation, OWN_SEALS_MAX, PREFIX_BYTES_MAX, PUBLISHED_NUMBER_MAX, Recipient,
+    SEALS_MAX, Seal, Seals, is_signed_by,
 };
 use crate::execution::kv::Revisions;
 use crate::execution::state_machine::StateView;
@@ -55,13 +57,43 @@ impl Registry {
         reached!("a prefix gets a generation");
         let revision = Revisions::load(&*view)?.ok_or_else(Revisions::missing)?.current;
         self.seals.add(generation, height, revision);
-        self.seals_digest = self.seals.digest();
-        view.set(Table::Registry, SEALS.to_vec(), Some(wire::encode(&self.seals)));
+        self.store_seals(view);
         let row = Generation::row_key(&generation.prefix, generation.number);
         view.set(Table::Coordination, row, Some(wire::encode(signed)));
         // An open proposal may ask for an application under this prefix.
         self.update(view, now, |update| update.void_misfits());
         Ok(Reply::Done)
+    }
+
+    /// Publishes a key that `sender` has sent in the block at this height.
+    pub(crate) fn publish_key(
+        &mut self,
+        view: &mut dyn StateView,
+        (sender, signed): (ClientId, &Signed<Recipient>),
+        height: Sequence,
+        cluster: &Digest,
+    ) -> Reply {
+        if let Err(denial) = self.check_publication(sender, signed, cluster) {
+            return Reply::Denied(denial);
+        }
+        reached!("an encryption key is published");
+        let row = row_key(RECIPIENT, signed.value.organization.as_bytes());
+        view.set(Table::Registry, row, Some(wire::encode(signed)));
+        if !mistake!("published-key-replaces-none") {
+            self.seals.note_key(&signed.value);
+        }
+        self.seals.changed = height;
+        self.store_seals(view);
+        Reply::Done
+    }
+
+    /// The key that an organization has last published.
+    pub(crate) fn published_key(
+        state: &dyn TableReader,
+        organization: &str,
+    ) -> Result<Option<Box<Signed<Recipient>>>, StorageError> {
+        let row = state.get(Table::Registry, &row_key(RECIPIENT, organization.as_bytes()))?;
+        row.map(|row| parse("a published key", &row)).transpose()
     }
 
     /// Checks that an organization can seal this prefix now.
@@ -79,6 +111,34 @@ impl Registry {
         })
     }
 
+    fn store_seals(&mut self, view: &mut dyn StateView) {
+        self.seals_digest = self.seals.digest();
+        view.set(Table::Registry, SEALS.to_vec(), Some(wire::encode(&self.seals)));
+    }
+
+    fn check_publication(
+        &self,
+        sender: ClientId,
+        signed: &Signed<Recipient>,
+        cluster: &Digest,
+    ) -> Result<(), Denial> {
+        let (Recipient { number, owner, .. }, organization) =
+            (&signed.value, signed.value.organization.clone());
+        if *owner != sender {
+            return Err(Denial::NotOwnerIn(organization));
+        }
+        self.seals.check_recipient(signed, cluster, |key, name| self.is_owner_in(key, name))?;
+        let is_used = self.seals.newest_key(&organization).is_some_and(|it| it.number == *number);
+        if is_used && !mistake!("key-number-published-twice") {
+            return Err(Denial::KeyReplaced { organization, newest: *number });
+        }
+        if *number > PUBLISHED_NUMBER_MAX { Err(Denial::InvalidKey(organization)) } else { Ok(()) }
+    }
+
+    fn allows_takeovers(&self) -> bool {
+        self.configuration().is_some_and(|it| it.has(ClusterVersion::FIFTH))
+    }
+
     /// Checks that the sender is authorized to add this generation now.
     fn check_place(
         &self,
@@ -87,9 +147,14 @@ impl Registry {
         cluster: &Digest,
     ) -> Result<(), Denial> {
         let generation = &signed.value;
+        if generation.number > GENERATIONS_MAX && !self.allows_takeovers() {
+            return Err(Denial::TooManyGenerations);
+        }
         generation.check_form()?;
         let seal = self.seals.get(&generation.prefix);
-        let sealer = seal.filter(|_| !mistake!("seal-taken-over")).map(|it| &it.organization);
+        let takes_over = generation.is_takeover() && self.allows_takeovers();
+        let sealer =
+            seal.filter(|_| !takes_over && !mistake!("seal-taken-over")).map(|it| &it.organization);
         let organization = sealer.unwrap_or(&generation.organization);
         let is_authorized = generation.signer == sender
             && generation.organization == *organization
@@ -119,15 +184,21 @@ impl Registry {
         if let Some(other) = taken.find(|it| prefix.starts_with(it) || it.starts_with(prefix)) {
             return Err(Denial::Overlaps(other.to_owned()));
         }
+        self.check_number_of_seals(prefix, organization)
+    }
+
+    /// Checks that an organization may have this prefix beside all other seals.
+    fn check_number_of_seals(&self, prefix: &str, organization: &str) -> Result<(), Denial> {
+        let others = self.seals.prefixes.iter().filter(|it| it.prefix != prefix);
         let is_own = |seal: &&Seal| seal.organization == organization;
-        let all = &self.seals.prefixes;
-        if all.len() >= SEALS_MAX || all.iter().filter(is_own).count() >= OWN_SEALS_MAX {
+        if others.clone().count() >= SEALS_MAX || others.filter(is_own).count() >= OWN_SEALS_MAX {
             return Err(Denial::TooManySeals);
         }
         Ok(())
     }
 
     /// A generation keeps all secrets and adds one. A recipient may stay, even if its owner or its key was replaced since.
+    /// A takeover keeps neither, since they may be those of a thief.
     fn check_successor(
         &self,
         generation: &Generation,
@@ -135,14 +206,26 @@ impl Registry {
         cluster: &Digest,
     ) -> Result<(), Denial> {
         let earlier = generation.secrets.split_last().map(|(_, earlier)| earlier);
-        if before.as_ref().is_some_and(|it| earlier != Some(&it.value.secrets)) {
-            return Err(Denial::Malformed);
-        }
-        let kept = before.map(|it| it.value.wraps).unwrap_or_default();
+        let kept = match before.map(|it| it.value) {
+            None => Vec::new(),
+            Some(before) if earlier == Some(&before.secrets) => before.wraps,
+            Some(before) => {
+                self.check_takeover(generation, &before)?;
+                if mistake!("taken-seal-keeps-recipients") { before.wraps } else { Vec::new() }
+            }
+        };
         let recipients = generation.wraps.iter().map(|wrap| &wrap.recipient);
         recipients.filter(|new| kept.iter().all(|it| it.recipient != **new)).try_for_each(|new| {
             self.seals.check_recipient(new, cluster, |key, name| self.is_owner_in(key, name))
         })
+    }
+
+    fn check_takeover(&self, generation: &Generation, before: &Generation) -> Result<(), Denial> {
+        let is_fresh = matches!(&generation.secrets[..], [only] if !before.secrets.contains(only));
+        let governed = self.governed.as_ref().filter(|_| is_fresh && self.allows_takeovers());
+        let Governed { configuration, state, .. } = governed.ok_or(Denial::Malformed)?;
+        before.check_takeover(&generation.organization, state, &configuration.members)?;
+        self.check_number_of_seals(&generation.prefix, &generation.organization)
     }
 
     fn is_owner_in(&self, key: ClientId, organization: &str) -> bool {

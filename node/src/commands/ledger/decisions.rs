@@ -49,8 +49,8 @@ pub(super) struct Decisions {
     pub(super) list: Vec<Decision>,
     /// The requests of governance in the present block that took effect.
     requests: Vec<(ClientId, Operation)>,
-    /// Its changes of sealed prefixes, in words.
-    seals: Vec<(ClientId, String)>,
+    /// Its changes of seals, encryption keys and limited clients, in words.
+    extended: Vec<(ClientId, String)>,
     /// The part that each key had before the present block.
     roles: BTreeMap<ClientId, String>,
     /// The proposals that are listed.
@@ -72,16 +72,16 @@ impl Decisions {
             counts.then(|| (request.key().client, operation))
         });
         self.requests = governed.collect();
-        let sealed = each.filter_map(|(request, result)| {
-            let (operation, reply) = governance::executed_extended(request, result)?;
-            let counts = !operation.is_read() && reply == extended::Reply::Done;
-            counts.then(|| (request.key().client, operation.to_string()))
+        let extended = each.filter_map(|(request, result)| {
+            let operation = governance::extended_change(request, result)?;
+            Some((request.key().client, operation.to_string()))
         });
-        self.seals = sealed.collect();
+        self.extended = extended.collect();
         let is_extended =
             block.batch.requests.iter().any(|it| it.has_tag(tagged::EXTENDED_GOVERNANCE));
         if !self.requests.is_empty() || is_extended || block.batch.change.is_some() {
-            self.roles = roles(registry, self.requests.iter().map(|request| request.0));
+            let senders = self.requests.iter().map(|request| request.0);
+            self.roles = roles(registry, senders.chain(self.extended.iter().map(|it| it.0)));
         }
     }
 
@@ -108,7 +108,7 @@ impl Decisions {
                 self.add(header, operation.to_string(), None, [key]);
             }
         }
-        for (key, change) in std::mem::take(&mut self.seals) {
+        for (key, change) in std::mem::take(&mut self.extended) {
             self.add(header, change, None, [key]);
         }
         for (id, motion, approvals) in passed(registry) {

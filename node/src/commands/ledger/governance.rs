@@ -18,13 +18,16 @@ pub(super) fn executed(
     Some((Operation::decode(request.operations()?)?, Reply::decode(&reply(result)?)?))
 }
 
-/// As [`executed`], for the operations that came with cluster version 4.
-pub(super) fn executed_extended(
+/// The operation of extended governance in this request, if it has changed something without a vote.
+pub(super) fn extended_change(
     request: &SignedRequest,
     result: &BlockResult,
-) -> Option<(extended::Operation, extended::Reply)> {
-    let operation = extended::Operation::decode(request.operations()?)?;
-    Some((operation, extended::Reply::decode(&reply(result)?)?))
+) -> Option<extended::Operation> {
+    let operation =
+        extended::Operation::decode(request.operations()?).filter(|it| !it.is_read())?;
+    [extended::Reply::Done.encode(), Reply::Done.encode()]
+        .contains(&reply(result)?)
+        .then_some(operation)
 }
 
 /// As [`json()`], for those operations. Their keys and wraps take kilobytes, and are left to the line's bytes.

@@ -19,7 +19,7 @@ mod state;
 mod verify;
 
 pub(super) use extended::Extension;
-pub(super) use state::{StateCounts, seal_line, write_state};
+pub(super) use state::{StateCounts, seal_lines, write_state};
 pub(super) use verify::fault_of;
 
 use super::CommandError;

@@ -8,6 +8,7 @@ use conclave_config::ExitCode;
 use conclave_config::saved_seal::SavedSeal;
 use conclave_consensus::clients::call_json::bytes;
 use conclave_consensus::execution::governance::seals::{Generation, Seal};
+use conclave_consensus::execution::governance::takeover::TAKEOVERS_SEARCHED;
 use conclave_consensus::execution::kv::Row;
 use conclave_consensus::execution::ledger::awaits_certified_state;
 use conclave_consensus::execution::registry::Registry;
@@ -94,20 +95,25 @@ pub(super) fn export(home: &Home, out: &mut impl Write) -> Result<ExitCode, Comm
     Ok(ExitCode::Ok)
 }
 
-/// The line of a sealed prefix. These lines come first, and let the prefixes' owners keep the values readable.
-pub(in crate::commands) fn seal_line(
+/// The lines of a sealed prefix: its last generation, and that before each takeover. These lines come first,
+/// and let the prefixes' owners keep the values readable.
+pub(in crate::commands) fn seal_lines(
     tables: &dyn TableReader,
     seal: &Seal,
     cluster: Digest,
 ) -> Result<String, StorageError> {
-    let missing = || StorageError {
-        operation: "read",
-        location: format!("generation {} of {:?}", seal.generation, seal.prefix),
-        reason: "it is missing".to_owned(),
-    };
-    let generation =
-        Generation::load(tables, &seal.prefix, seal.generation)?.ok_or_else(missing)?;
-    Ok(SavedSeal::new(cluster, generation).line())
+    let (mut lines, mut next) = (Vec::new(), Some(seal.generation));
+    while let Some(number) = next.filter(|_| lines.len() <= TAKEOVERS_SEARCHED) {
+        let missing = || StorageError {
+            operation: "read",
+            location: format!("generation {number} of {:?}", seal.prefix),
+            reason: "it is missing".to_owned(),
+        };
+        let generation = Generation::load(tables, &seal.prefix, number)?.ok_or_else(missing)?;
+        next = generation.value.last_before_takeover();
+        lines.push(SavedSeal::new(cluster, generation).line());
+    }
+    Ok(lines.join("\n"))
 }
 
 /// Writes the seals, and then keys and values in the order of keys.
@@ -123,7 +129,7 @@ pub(in crate::commands) fn write_state(
     }
     let registry = Registry::load(storage).map_err(unreadable)?;
     for seal in &registry.seals().prefixes {
-        writeln!(out, "{}", seal_line(storage, seal, cluster).map_err(unreadable)?)?;
+        writeln!(out, "{}", seal_lines(storage, seal, cluster).map_err(unreadable)?)?;
         counts.seals += 1;
     }
     loop {

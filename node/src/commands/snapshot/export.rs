@@ -2,11 +2,12 @@
 //! proven only when the whole snapshot has been read.
 
 use super::{Facts, SnapshotFile, describe};
-use crate::commands::ledger::{StateCounts, seal_line};
+use crate::commands::ledger::{StateCounts, seal_lines};
 use crate::commands::snapshot_input::BUFFER_BYTES;
 use crate::commands::{CommandError, unwritable};
 use crate::new_file::NewFile;
 use conclave_consensus::common::membership::Genesis;
+use conclave_consensus::common::wire;
 use conclave_consensus::execution::governance::seals::{GENERATION_ROWS, Generation};
 use conclave_consensus::execution::memory_storage::MemoryStorage;
 use conclave_consensus::execution::registry::Registry;
@@ -14,8 +15,8 @@ use conclave_consensus::execution::snapshot_file::{Part, Summary};
 use conclave_consensus::execution::storage::{
     Durability, Entry, Storage as _, StorageError, Table, WriteBatch,
 };
-use conclave_crypto::Digest;
-use std::collections::BTreeSet;
+use conclave_crypto::{Digest, Signed};
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Read, Seek as _, Write as _};
 use std::path::Path;
@@ -65,20 +66,22 @@ fn write(
     let registry = Registry::load(&tables).map_err(io::Error::other)?;
     let (mut out, mut counts) =
         (BufWriter::with_capacity(BUFFER_BYTES, out), StateCounts::default());
-    // Only the newest generations are kept in memory.
-    let seals = &registry.seals().prefixes;
-    let newest =
-        BTreeSet::from_iter(seals.iter().map(|it| Generation::row_key(&it.prefix, it.generation)));
-    let mut batch = WriteBatch::default();
+    // Only the generations that get lines are kept in memory. The rows come in the order of their numbers.
+    let (mut newest, mut batch) = (BTreeMap::new(), WriteBatch::default());
     for entry in generations.into_rows()? {
         let (key, row) = entry?;
-        if newest.contains(&key) {
+        let signed: Signed<Generation> = wire::decode_stored(&row).map_err(io::Error::other)?;
+        let before = newest.insert(signed.value.prefix.clone(), (key, row));
+        if let Some((key, row)) = before.filter(|_| signed.value.is_takeover()) {
             batch.put(Table::Coordination, key, row);
         }
     }
+    for (key, row) in newest.into_values() {
+        batch.put(Table::Coordination, key, row);
+    }
     tables.write(batch, Durability::Buffered).map_err(io::Error::other)?;
-    for seal in seals {
-        writeln!(out, "{}", seal_line(&tables, seal, cluster).map_err(io::Error::other)?)?;
+    for seal in &registry.seals().prefixes {
+        writeln!(out, "{}", seal_lines(&tables, seal, cluster).map_err(io::Error::other)?)?;
     }
     for entry in store.into_rows()? {
         let (key, row) = entry?;

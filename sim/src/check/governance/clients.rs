@@ -32,6 +32,20 @@ impl Clients {
         self.clients.contains_key(key) || self.owners.values().any(|owner| owner == key)
     }
 
+    pub(super) fn is_owned_by(&self, organization: &str, key: ClientId) -> bool {
+        self.owners.get(organization) == Some(&key)
+    }
+
+    pub(super) fn is_expelled(&self, organization: &str) -> bool {
+        self.former_names.contains(organization)
+    }
+
+    /// Whether an organization may write all keys under a prefix.
+    pub(super) fn holds(&self, organization: &str, prefix: &str) -> bool {
+        let mut own = self.prefixes.get(organization).into_iter().flatten();
+        !self.is_expelled(organization) && own.any(|it| prefix.as_bytes().starts_with(it))
+    }
+
     /// Adds a client; `owns_a_replica` says whether the sender owns one of the client's organization.
     pub(super) fn add(
         &mut self,

@@ -6,6 +6,7 @@
 
 mod clients;
 mod replicas;
+mod seals;
 
 use self::clients::Clients;
 use self::replicas::Replicas;
@@ -35,9 +36,10 @@ pub(super) struct Governance {
     named: BTreeMap<ReplicaId, ClientId>,
     /// The motion and the approvals of each proposal that has not passed.
     proposals: BTreeMap<Digest, (Option<Motion>, BTreeSet<ClientId>)>,
-    /// Whether the cluster's version reserves the keys that open proposals name.
-    reserves_keys: bool,
-    /// The proposals whose keys became clients in such a version. They must have been closed before.
+    seals: seals::Seals,
+    /// The cluster's version, once it has switched.
+    version: Option<ClusterVersion>,
+    /// The proposals whose keys became clients from version 3 on. They must have been closed before.
     defeated: BTreeSet<Digest>,
 }
 
@@ -82,7 +84,7 @@ impl Governance {
         }
         let change = block.batch.change.as_ref().filter(|_| block.header.next_epoch != epoch);
         if let Some(Change::Version(switch)) = change {
-            self.reserves_keys = switch.version >= ClusterVersion::THIRD;
+            self.version = Some(switch.version);
         }
         match change {
             Some(Change::Version(_)) if !roles.epochs.is_governed(epoch) => {
@@ -115,12 +117,20 @@ impl Governance {
         }
         let Outcome::Executed(result) = outcome else { return Ok(()) };
         let mut operation = request.operations().and_then(Operation::decode);
-        if let Some(extended::Operation::Propose(_)) =
-            request.operations().and_then(extended::Operation::decode)
-        {
-            // The application's model judges its motion.
-            self.proposals.insert(request.digest(), (None, BTreeSet::new()));
-            operation = Some(Operation::Approve(request.digest()));
+        match (
+            request.operations().and_then(extended::Operation::decode),
+            extended::Reply::decode(result),
+        ) {
+            (Some(operation), Some(reply)) => return self.extended(&operation, &reply),
+            // The application's model judges the motion and the limit.
+            (Some(extended::Operation::Propose(_)), None) => {
+                self.proposals.insert(request.digest(), (None, BTreeSet::new()));
+                operation = Some(Operation::Approve(request.digest()));
+            }
+            (Some(extended::Operation::AddLimitedClient(client)), None) => {
+                operation = Some(client.unlimited())
+            }
+            _ => {}
         }
         match operation.zip(Reply::decode(result)) {
             None | Some((_, Reply::Denied(_))) => Ok(()),
@@ -170,7 +180,7 @@ impl Governance {
             Operation::AddClient { join, role, prefix } => {
                 is_signed(&join)?;
                 for (id, (motion, _)) in &self.proposals {
-                    if self.reserves_keys
+                    if self.version >= Some(ClusterVersion::THIRD)
                         && motion
                             .iter()
                             .flat_map(Motion::joins)

@@ -3,9 +3,9 @@
 
 use crate::fabric::Fabric;
 use crate::keys;
-use crate::operators::sealer::{PREFIX, Party, Sealer};
+use crate::operators::sealer::{PREFIX, Party, Sealer, force};
 use crate::random::Random;
-use conclave_consensus::clients::sealing::Keyring;
+use conclave_consensus::clients::sealing::{Draft, Keyring, Outgoing};
 use conclave_consensus::execution::governance::extended::Operation;
 use conclave_consensus::execution::governance::seals::{Generation, Seal, Seals};
 use conclave_consensus::execution::kv::Transaction;
@@ -48,6 +48,13 @@ pub(super) fn try_all(
         read(&secret.encrypt(&committed.commitment(&key), &shown)).is_none(),
         "a reader accepts a value that differs from its commitment",
     )?;
+    let readers = [sealer.own.name.clone()].into();
+    require(
+        own.keyring.check_outgoing(Outgoing::Put(&key, &envelope), Some(&readers)).is_ok()
+            == (newest.wraps.len() == 1),
+        "a client does not keep to the readers that it has named",
+    )?;
+    try_takeover(sealer, cluster, random)?;
     let compare = Transaction::compare_and_swap(key.clone(), Some(PRICE.to_vec()), envelope);
     require(
         own.keyring.check_examined(&compare).is_err(),
@@ -83,6 +90,26 @@ pub(super) fn try_all(
         "a client writes after the ledger has lost a generation",
     )?;
     Ok(secret)
+}
+
+/// A new home writes under a takeover only once it has accepted that.
+fn try_takeover(
+    Sealer { own, generations, .. }: &Sealer,
+    cluster: Digest,
+    random: &mut Random,
+) -> Result<(), String> {
+    let last = &generations.last().expect("the prefix is sealed").value;
+    let mut draft = Draft::taking_over(cluster, last, &own.name);
+    force(&mut draft, own.recipient(&cluster, 1));
+    let takeover = draft
+        .generation(own.owner.public(), &mut || random.bytes())
+        .expect("it is within the limits");
+    let (seal, listed) =
+        (Seal::of(&takeover, Default::default()), [Signed::sign(takeover, &own.owner, &cluster)]);
+    let mut home = Home::new(own, cluster);
+    require(home.write(&listed).is_none(), "a new home trusts a takeover")?;
+    home.keyring.accept_takeovers(&seal);
+    require(home.write(&listed).is_some(), "a home cannot accept a takeover")
 }
 
 impl<'a> Home<'a> {

@@ -10,6 +10,7 @@ use crate::engine::Simulated;
 use crate::operators::sealer::{Attempt, PREFIX, Sealer, TAKEN};
 use crate::plan::Fault;
 use crate::random::Random;
+use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::kv::Transaction;
 use conclave_consensus::execution::kv::call::{Call, LeaseId, Op, Put, PutLease, Txn};
 use conclave_crypto::envelope::Opening;
@@ -109,7 +110,7 @@ impl<E: Simulated> World<E> {
         let Some(changing) = self.changing.as_mut().filter(|it| it.operators.want_seals) else {
             return;
         };
-        if !self.fabric.chronicle.has_newest_version() {
+        if !self.fabric.chronicle.roster.configuration.has(ClusterVersion::FOURTH) {
             return;
         }
         let sealer = Sealer::new(&self.fabric);

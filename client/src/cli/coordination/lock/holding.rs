@@ -19,6 +19,7 @@ use std::time::Duration;
 use tempfile::NamedTempFile;
 
 use super::describe;
+use crate::cli::common::sealed_for::SealedFor;
 use crate::cli::common::{Common, closing, runtime};
 use crate::cli::coordination::job::{Interrupts, Job, Options};
 use crate::cli::coordination::lease::parse_ttl;
@@ -73,6 +74,7 @@ impl Holding {
         common: &Common,
         name: &[u8],
         proposal: Option<&[u8]>,
+        sealed_for: &SealedFor,
     ) -> Result<ExitCode, Failure> {
         let code = runtime()?.block_on(async {
             let run = Run { holding: self, common, name, proposal, interrupts: Interrupts::new()? };
@@ -82,7 +84,7 @@ impl Holding {
                 // The token file has receipts, and JavaScript would round the numbers of an inherited session.
                 common.connect_with_receipts()?
             };
-            let client = client.for_waiter();
+            let client = sealed_for.apply(client).for_waiter();
             closing(&client, run.hold(&client)).await
         })?;
         if code != 0 {

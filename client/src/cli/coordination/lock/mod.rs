@@ -10,6 +10,7 @@ use serde_json::{Map, Value, json};
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt as _;
 
+use crate::cli::common::sealed_for::SealedFor;
 use crate::cli::common::{Common, closing, print_aside, sealed_values};
 use crate::cli::output::{Failure, Format, Table, json_line, note};
 use holding::Holding;
@@ -37,12 +38,14 @@ pub(crate) struct Elect {
     #[arg(short, long, conflicts_with_all = ["proposal", "ttl", "no_wait", "command"])]
     listen: bool,
     #[command(flatten)]
+    sealed_for: SealedFor,
+    #[command(flatten)]
     holding: Holding,
 }
 
 impl LockCommand {
     pub(crate) fn run(self, common: &Common) -> Result<ExitCode, Failure> {
-        self.holding.run(common, name_of(&self.name)?, None)
+        self.holding.run(common, name_of(&self.name)?, None, &SealedFor::default())
     }
 }
 
@@ -50,7 +53,9 @@ impl Elect {
     pub(crate) fn run(self, common: &Common) -> Result<ExitCode, Failure> {
         let name = name_of(&self.name)?;
         match &self.proposal {
-            Some(proposal) => self.holding.run(common, name, Some(proposal.as_bytes())),
+            Some(proposal) => {
+                self.holding.run(common, name, Some(proposal.as_bytes()), &self.sealed_for)
+            }
             None => common.serve(listen(common, name)),
         }
     }

@@ -7,6 +7,7 @@ use conclave_application::host::is_valid_name;
 use conclave_client_lib::GovernError;
 use conclave_client_lib::applications::{ApplicationError, Replied, reason};
 use conclave_client_lib::browse::ReceiptVersion;
+use conclave_client_lib::client::Client;
 use conclave_client_lib::for_cli::{check_idempotency_key, input_of};
 use conclave_client_lib::text::shown;
 use conclave_consensus::execution::applications::{Failure, Kind};
@@ -23,6 +24,7 @@ use crate::cli::dry_run::{refusal_fields, to_json};
 
 /// A call or a query, without its input.
 struct Invocation {
+    client: Client,
     kind: Kind,
     application: String,
     key: Option<String>,
@@ -106,8 +108,9 @@ impl Api {
         if keys.next().is_some() {
             return Err(Cause::Malformed.because("the header Idempotency-Key is repeated"));
         }
+        let client = if is_call { self.with_readers_of(query)? } else { self.client.clone() };
         let invocation =
-            Invocation { kind, application: name.to_owned(), key, receipt, is_dry_run };
+            Invocation { client, kind, application: name.to_owned(), key, receipt, is_dry_run };
         Ok(Route {
             method: if is_call { "call" } else { "query" },
             body_bytes_max: self.client.transaction_bytes_max(),
@@ -121,14 +124,13 @@ impl Api {
     }
 
     async fn invoke(&self, invocation: &Invocation, body: Bytes) -> Result<OwnResponse, Problem> {
-        let Invocation { kind, application, key, receipt, is_dry_run } = invocation;
-        let (client, json, wants_receipt) =
-            (&self.client, json_in(&body)?, *receipt != Wanted::None);
+        let Invocation { client, kind, application, key, receipt, is_dry_run } = invocation;
+        let (json, wants_receipt) = (json_in(&body)?, *receipt != Wanted::None);
         if *is_dry_run {
             if let (Kind::Call, Some(key)) = (kind, key) {
                 check_idempotency_key(key)?;
             }
-            return self.dry_run(*kind, application, json).await;
+            return Self::dry_run(client, *kind, application, json).await;
         }
         let result = match (kind, key) {
             (Kind::Call, Some(key)) => client.call_json_once(application, key, json).await,
@@ -205,12 +207,12 @@ impl Api {
 
     /// Responds with the status that the call would get.
     async fn dry_run(
-        &self,
+        client: &Client,
         kind: Kind,
         application: &str,
         json: &str,
     ) -> Result<OwnResponse, Problem> {
-        let tried = self.client.dry_run(application, input_of(kind), json).await?;
+        let tried = client.dry_run(application, input_of(kind), json).await?;
         let (status, word) = match &tried.reply {
             Ok(_) => (StatusCode::OK, None),
             Err(failure) if failure.is_of_application() => {

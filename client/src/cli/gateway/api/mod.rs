@@ -114,8 +114,12 @@ impl Api {
             }
             ["wrap"] => {
                 let (prefix, about) = (query.text("prefix")?, query.text("about")?);
+                let client = self.with_readers_of(&mut query)?;
                 let body_bytes_max = self.client.transaction_bytes_max();
-                Route { body_bytes_max, ..reading("wrap", |body| self.wrap(prefix, about, body)) }
+                Route {
+                    body_bytes_max,
+                    ..reading("wrap", |body| sealed::wrap(client, prefix, about, body))
+                }
             }
             ["open"] => {
                 let discloses = query.flag("disclose")?;

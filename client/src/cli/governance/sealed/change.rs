@@ -1,49 +1,42 @@
-//! `conclave sealed create`, `add` and `remove`, each of which gives a prefix a new generation.
+//! `conclave sealed create`, `add`, `remove` and `renew`, each of which gives a prefix a new generation.
 
-use clap::Args;
+use clap::{ArgGroup, Args};
 use conclave_client_lib::client::Client;
-use conclave_client_lib::sealing::{Draft, Recipient, SealChange};
-use conclave_config::client_key::{self, KeyAccess};
+use conclave_client_lib::sealing::{Draft, Recipient, SealChange, Seals};
 use conclave_config::genesis::join_file;
-use conclave_config::home::encryption_keys::EncryptionKeys;
-use conclave_config::home::recipient_file;
-use conclave_crypto::Signed;
-use conclave_crypto::envelope::Secret;
-use conclave_records::decode;
+use conclave_consensus::execution::governance::Denial;
 use serde_json::{Value, json};
-use std::path::{Path, PathBuf};
 
+use super::continuing::Earlier;
 use super::list::{generation_json, named, recipient_json};
-use crate::cli::common::{Common, read_file, run_blocking};
-use crate::cli::governance::state_file::StateFile;
+use super::partners::Partners;
+use crate::cli::common::Common;
 use crate::cli::governance::{ask, prefixes};
-use crate::cli::output::{Failure, Format, Table, print, print_json, printable};
+use crate::cli::output::{Failure, Format, Table, note, print, print_json, printable, warn};
 
 #[derive(Debug, Args)]
 pub(super) struct Create {
     #[command(flatten)]
     target: Target,
-    /// The recipient files of the other organizations
-    #[arg(value_name = "RECIPIENT")]
-    files: Vec<PathBuf>,
-    /// Keeps the values readable that this state file of an earlier cluster has under the prefix
-    #[arg(long = "continue", value_name = "FILE")]
-    state: Option<PathBuf>,
-    /// Your owner's key file of that cluster, if this home has another key, or a client's encryption-key.N
-    #[arg(long, value_name = "FILE", requires = "state")]
-    earlier_key: Option<PathBuf>,
+    #[command(flatten)]
+    partners: Partners,
+    /// Takes over a seal whose organization was expelled, or your own from a replaced owner; its recipients get no earlier secret
+    #[arg(long, conflicts_with = "state")]
+    take_over: bool,
+    #[command(flatten)]
+    earlier: Earlier,
     /// Seals the prefix although it ends within a word, or looks like a pattern
     #[arg(long)]
     force: bool,
 }
 
 #[derive(Debug, Args)]
+#[command(group = ArgGroup::new("added").args(["files", "names"]).multiple(true).required(true))]
 pub(super) struct Add {
     #[command(flatten)]
     target: Target,
-    /// The recipient files
-    #[arg(value_name = "RECIPIENT", required = true)]
-    files: Vec<PathBuf>,
+    #[command(flatten)]
+    partners: Partners,
 }
 
 #[derive(Debug, Args)]
@@ -52,6 +45,13 @@ pub(super) struct Remove {
     target: Target,
     /// The recipient's organization
     organization: String,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct Renew {
+    /// Shows who would be able to read the prefixes that change, and changes nothing
+    #[arg(long)]
+    dry_run: bool,
 }
 
 #[derive(Debug, Args)]
@@ -65,56 +65,31 @@ struct Target {
 
 impl Create {
     pub(super) async fn run(self, client: &Client, common: &Common) -> Result<(), Failure> {
-        let recipients = read_recipients(client, &self.files).await?;
-        if let Some(doubt) =
-            doubt(&self.target.prefix).filter(|_| !self.force && self.state.is_none())
-        {
+        let recipients = self.partners.recipients(client).await?;
+        let change = if self.take_over {
+            SealChange::TakeOver(recipients)
+        } else if let Some(secrets) = self.earlier.secrets(&self.target.prefix, common).await? {
+            SealChange::Continue(secrets, recipients)
+        } else if let Some(doubt) = doubt(&self.target.prefix).filter(|_| !self.force) {
             return Err(Failure::invalid(format!(
                 "{doubt}; a seal cannot be undone, so give --force if you mean it"
             )));
-        }
-        let change = match &self.state {
-            Some(state) => {
-                SealChange::Continue(self.earlier_secrets(state, common).await?, recipients)
-            }
-            None => SealChange::Create(recipients),
+        } else {
+            SealChange::Create(recipients)
         };
-        self.target.change(client, change, common).await
-    }
-
-    /// Unwraps the secrets that a state file has for the prefix.
-    async fn earlier_secrets(&self, state: &Path, common: &Common) -> Result<Vec<Secret>, Failure> {
-        let (home, earlier_key) = (common.home()?, self.earlier_key.clone());
-        let (prefix, state) = (self.target.prefix.clone(), state.to_owned());
-        run_blocking(move || {
-            let saved = StateFile::open(&state)?.find_seal(&prefix)?.ok_or_else(|| {
-                Failure::invalid(format!("{} has no sealed prefix {prefix:?}; its first lines name those that it has", state.display()))
-            })?;
-            let key = earlier_key.as_ref().map(|file| client_key::read(file, &KeyAccess::default()));
-            let key = key.transpose()?.unwrap_or_else(|| home.key.share());
-            // An owner keeps the encryption keys of its predecessors beside its own key.
-            let beside = earlier_key.map(|file| Path::new(".").join(file).with_file_name(""));
-            let directories = Vec::from_iter(home.config.directories().into_iter().chain(beside.as_deref()));
-            let (generation, own) = (&saved.generation.value, key.public());
-            let mut keys = EncryptionKeys::new(&directories, key);
-            keys.refresh();
-            keys.unwrap(generation, &saved.cluster).map_err(|why| {
-                if generation.recipients().any(|it| it.owner == own) {
-                    return Failure::invalid(format!("{prefix:?}: {why}"));
-                }
-                Failure::invalid(format!(
-                    "this key could not read {prefix:?}; give --earlier-key the key file of the owner that made your recipient file in \
-                     the earlier cluster, or the newest encryption-key.N of a client there"
-                ))
-            })
-        })
-        .await
+        self.target.change(client, change, common).await?;
+        if self.take_over && !self.target.dry_run {
+            note(
+                "before a client can write there, its owner has to run `conclave sealed key`; other owners first run `conclave sealed accept` with this fingerprint",
+            );
+        }
+        Ok(())
     }
 }
 
 impl Add {
     pub(super) async fn run(self, client: &Client, common: &Common) -> Result<(), Failure> {
-        let recipients = read_recipients(client, &self.files).await?;
+        let recipients = self.partners.recipients(client).await?;
         self.target.change(client, SealChange::Add(recipients), common).await
     }
 }
@@ -134,22 +109,87 @@ impl Target {
         common: &Common,
     ) -> Result<(), Failure> {
         let draft = client.plan_seal(&self.prefix, change).await.map_err(ask::explain)?;
-        let format = common.format(Format::Simple);
-        if self.dry_run {
-            return print_draft(&draft, format);
-        }
-        common.writes();
-        let generation = client.apply_seal(&draft).await.map_err(ask::explain)?;
-        if format == Format::Json {
-            return print_json(&generation_json(&generation));
-        }
-        let recipients = Vec::from_iter(generation.recipients().map(named)).join(", ");
-        let (recipients, fingerprint) = (printable(&recipients), generation.fingerprint());
-        print(
-            format!("{:?} is sealed for {recipients}\nfingerprint {fingerprint}\n", self.prefix)
-                .as_bytes(),
-        )
+        let json = apply(client, &draft, self.dry_run, common).await?;
+        if common.format(Format::Simple) == Format::Json { print_json(&json) } else { Ok(()) }
     }
+}
+
+impl Renew {
+    /// Renews every seal of the owner's organizations. One that fails does not keep the others from it.
+    pub(super) async fn run(self, client: &Client, common: &Common) -> Result<(), Failure> {
+        let (overview, seals) = (ask::overview(client).await?, client.seals().await?);
+        let (state, voters) = (&overview.governance, &overview.configuration.members);
+        if !state.owners().contains(&client.key()) {
+            return Err(ask::denied(&Denial::NotAuthorized));
+        }
+        let (mut renewed, mut failure) = (Vec::new(), None::<Failure>);
+        for seal in seals
+            .prefixes
+            .iter()
+            .filter(|it| state.is_owner_in(voters, client.key(), &it.organization))
+        {
+            if let Err(error) =
+                self.renew(client, (&seal.prefix, &seals), &mut renewed, common).await
+            {
+                failure.replace(error).inspect(|earlier| warn(&earlier.message));
+            }
+        }
+        if common.format(Format::Simple) == Format::Json {
+            print_json(&renewed.into())?;
+        } else if renewed.is_empty() && failure.is_none() {
+            print(b"every seal of your organization has the newest keys\n")?;
+        }
+        failure.map_or(Ok(()), Err)
+    }
+
+    /// Fails if a replaced key can still read the prefix afterwards.
+    async fn renew(
+        &self,
+        client: &Client,
+        (prefix, seals): (&str, &Seals),
+        renewed: &mut Vec<Value>,
+        common: &Common,
+    ) -> Result<(), Failure> {
+        let draft = client.plan_seal(prefix, SealChange::Renew).await.map_err(ask::explain)?;
+        if client
+            .generation(prefix.as_bytes())
+            .await?
+            .is_some_and(|it| it.recipients().ne(draft.recipients()))
+        {
+            renewed.push(apply(client, &draft, self.dry_run, common).await?);
+        }
+        draft.recipients().find(|it| seals.has_replaced(it)).map_or(Ok(()), |old| {
+            Err(Failure::invalid(format!(
+                "{prefix:?} is still sealed for the replaced {}, whose signer has published no successor; ask for the new recipient file, and give it to `conclave sealed add`",
+                named(old)
+            )))
+        })
+    }
+}
+
+/// Sends a draft unless this is a dry run. It prints the result for people, and returns it as JSON.
+async fn apply(
+    client: &Client,
+    draft: &Draft,
+    is_dry_run: bool,
+    common: &Common,
+) -> Result<Value, Failure> {
+    let (json, text) = if is_dry_run {
+        describe(draft)
+    } else {
+        common.writes();
+        let generation = client.apply_seal(draft).await.map_err(ask::explain)?;
+        let recipients = printable(&Vec::from_iter(generation.recipients().map(named)).join(", "));
+        let (prefix, fingerprint) = (&generation.prefix, generation.fingerprint());
+        (
+            generation_json(&generation),
+            format!("{prefix:?} is sealed for {recipients}\nfingerprint {fingerprint}\n"),
+        )
+    };
+    if common.format(Format::Simple) != Format::Json {
+        print(text.as_bytes())?;
+    }
+    Ok(json)
 }
 
 /// The reason to think that a prefix was mistyped.
@@ -161,28 +201,12 @@ fn doubt(prefix: &str) -> Option<String> {
     })
 }
 
-fn print_draft(draft: &Draft, format: Format) -> Result<(), Failure> {
-    if format == Format::Json {
-        let recipients = Value::from_iter(draft.recipients().map(recipient_json));
-        return print_json(
-            &json!({"prefix": draft.prefix(), "organization": draft.organization(), "recipients": recipients}),
-        );
-    }
+fn describe(draft: &Draft) -> (Value, String) {
+    let recipients = Value::from_iter(draft.recipients().map(recipient_json));
+    let json = json!({"prefix": draft.prefix(), "organization": draft.organization(), "recipients": recipients});
     let mut table = Table::new(&["recipient", "key", "signed by the owner"]);
     for Recipient { organization, number, owner, .. } in draft.recipients() {
         table.row([organization.clone(), number.to_string(), owner.to_string()]);
     }
-    print(format!("{:?} would be sealed for:\n{}", draft.prefix(), table.render()).as_bytes())
-}
-
-async fn read_recipients(
-    client: &Client,
-    files: &[PathBuf],
-) -> Result<Vec<Signed<Recipient>>, Failure> {
-    let mut recipients = Vec::new();
-    for path in files {
-        let text = decode(&read_file("recipient", path.clone()).await?).unwrap_or_default();
-        recipients.push(recipient_file::parse(path, &text, &client.cluster())?);
-    }
-    Ok(recipients)
+    (json, format!("{:?} would be sealed for:\n{}", draft.prefix(), table.render()))
 }

@@ -2,14 +2,15 @@
 
 use clap::Args;
 use conclave_client_lib::client::Client;
-use conclave_consensus::clients::sealing::inputs::{OPENED, Wrapped, open_all};
+use conclave_consensus::clients::sealing::inputs::{OPENED, envelopes_in};
 use serde_json::value::RawValue;
 use std::io::{self, BufRead as _, BufReader};
 use tokio::sync::mpsc;
 
 use crate::cli::common::json_input::read_json;
 use crate::cli::common::print_aside;
-use crate::cli::output::{Failure, note, print};
+use crate::cli::common::sealed_for::SealedFor;
+use crate::cli::output::{Failure, note, print, warn};
 
 /// Arguments of `sealed wrap`.
 #[derive(Debug, Args)]
@@ -25,6 +26,8 @@ pub(super) struct Wrap {
     /// The value; - reads it from standard input
     #[arg(allow_negative_numbers = true)]
     json: String,
+    #[command(flatten)]
+    sealed_for: SealedFor,
 }
 
 /// Arguments of `sealed open`.
@@ -39,7 +42,14 @@ pub(super) struct Open {
 impl Wrap {
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let json = read_json("value", self.json).await?;
+        let client = self.sealed_for.apply(client.clone());
         let wrapped = client.wrap(&self.prefix, &self.about, &json).await?;
+        if wrapped.prefix != self.prefix {
+            warn(&format!(
+                "{:?} is not a sealed prefix of its own, so all recipients of {:?} can read this envelope; `conclave sealed list` shows them",
+                self.prefix, wrapped.prefix
+            ));
+        }
         print((serde_json::to_string(&wrapped).expect("plain fields") + "\n").as_bytes())
     }
 }
@@ -73,13 +83,7 @@ impl Open {
 }
 
 fn has_closed_envelope(opened: &str) -> bool {
-    let mut envelopes = 0;
-    let count = &mut |_: &Wrapped| {
-        envelopes += 1;
-        None
-    };
-    open_all(opened, count).is_ok()
-        && envelopes > opened.matches(&format!(r#","{OPENED}":"#)).count()
+    envelopes_in(opened.as_bytes()).len() > opened.matches(&format!(r#","{OPENED}":"#)).count()
 }
 
 fn read_values(sender: &mpsc::Sender<serde_json::Result<Box<RawValue>>>) {

@@ -1,11 +1,14 @@
 //! `conclave sealed`: prefixes whose values only chosen organizations can read.
 
 mod change;
+mod continuing;
 mod inputs;
 mod list;
+mod partners;
 
 use clap::{Args, Subcommand};
 use conclave_client_lib::client::Client;
+use conclave_client_lib::sealing::HandedOut;
 use conclave_config::client_key::Passphrase;
 use conclave_config::home::{encryption_keys, recipient_file, seals_file};
 use conclave_config::{ExitCode, shell_word};
@@ -15,8 +18,8 @@ use std::path::{Path, PathBuf};
 
 use super::ask;
 use crate::cli::common::{Common, closing};
-use crate::cli::output::{Failure, Format, note, print, print_json};
-use change::{Add, Create, Remove};
+use crate::cli::output::{Failure, Format, note, print, print_json, warn};
+use change::{Add, Create, Remove, Renew};
 
 /// Arguments of `sealed`.
 #[derive(Debug, Args)]
@@ -31,7 +34,7 @@ pub(in crate::cli) struct Sealed {
 enum Action {
     /// Prints your organization's recipient file, with which others seal a prefix for it; it holds no secret
     Recipient {
-        /// Makes a new key first, as you should after revoking a client
+        /// Makes and publishes a new key first, as you should after revoking a client
         #[arg(long)]
         next: bool,
     },
@@ -41,6 +44,8 @@ enum Action {
     Add(Add),
     /// Removes a recipient from a prefix; it can still read what was written before
     Remove(Remove),
+    /// Gives all your organization's seals their recipients' newest keys, and removes expelled recipients
+    Renew(Renew),
     /// Gives a client of your organization the key with which it reads and writes sealed values
     Key {
         /// The client's home, or a directory whose files you copy there
@@ -56,7 +61,7 @@ enum Action {
     Wrap(inputs::Wrap),
     /// Copies JSON from standard input, and adds the field $opened to each envelope that this home can decrypt
     Open(inputs::Open),
-    /// Trusts the recipients of a prefix again, after its owner's key has changed or the ledger was restored
+    /// Trusts the recipients of a prefix again, after a takeover, a change of its owner's key, or a restore
     Accept {
         /// The prefix
         prefix: String,
@@ -74,6 +79,7 @@ impl Sealed {
                 Action::Create(create) => create.run(client, common).await,
                 Action::Add(add) => add.run(client, common).await,
                 Action::Remove(remove) => remove.run(client, common).await,
+                Action::Renew(renew) => renew.run(client, common).await,
                 Action::Key { out, passphrase } => hand_out(client, &out, passphrase, common).await,
                 Action::Wrap(wrap) => wrap.run(client).await,
                 Action::Open(open) => open.run(client).await,
@@ -89,6 +95,13 @@ impl Sealed {
 
 async fn recipient(client: &Client, next: bool, common: &Common) -> Result<(), Failure> {
     let signed = client.recipient(next).await.map_err(ask::explain)?;
+    let mut step = "`conclave sealed renew`";
+    if next && let Err(error) = client.publish_key(&signed).await {
+        warn(&format!(
+            "send this file to your partners, because the ledger may lack the key: {error}"
+        ));
+        step = "`conclave sealed add` with this file";
+    }
     let (text, recipient) = (recipient_file::text(&signed, &client.cluster()), &signed.value);
     if common.format(Format::Simple) == Format::Json {
         let mut json = list::recipient_json(recipient);
@@ -98,10 +111,10 @@ async fn recipient(client: &Client, next: bool, common: &Common) -> Result<(), F
     print(text.as_bytes())?;
     note(&format!("this is {}, signed by the owner {}", list::named(recipient), recipient.owner));
     if next {
-        note(
+        note(&format!(
             "give it to your remaining clients with `conclave sealed key`; the earlier key reads on until the owner of each prefix, \
-             yours too, has run `conclave sealed add` with this file",
-        );
+             yours too, has run {step}"
+        ));
     }
     Ok(())
 }
@@ -114,7 +127,14 @@ async fn hand_out(
 ) -> Result<(), Failure> {
     let file = out.join(format!("{}N", encryption_keys::FILE_PREFIX));
     let passphrase = encrypts.then(|| Passphrase::for_new_key(&file)).transpose()?;
-    let files = client.hand_out_keys(out, passphrase.as_ref()).await.map_err(ask::explain)?;
+    let HandedOut { files, disputed, .. } =
+        client.hand_out(out, passphrase.as_ref()).await.map_err(ask::explain)?;
+    for prefix in disputed {
+        warn(&format!(
+            "that home remembers other recipients of {prefix:?} than this one, as after a restore or a takeover, and keeps them; if it \
+             cannot write there, have the sealing owner confirm the fingerprint, and run `conclave sealed accept`"
+        ));
+    }
     if common.format(Format::Simple) == Format::Json {
         return print_json(
             &json!({"files": Vec::from_iter(files.iter().map(|it| it.to_string_lossy()))}),

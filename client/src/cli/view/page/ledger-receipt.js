@@ -50,7 +50,7 @@ export function receiptCard() {
       if (checked.genuine) {
         const alter = h("button.link.small", { onclick: async () => check(await altered(file), file) }, "Change one letter and watch it fail");
         const whole = h("button.link.small.whole", { onclick: () => openAccount("All that it proves", checked.account) }, "Read it in full");
-        const [look, headline] = checked.in_vain ? ["refused", "This request had no effect."] : ["genuine", `This ${checked.disclosed ? "disclosure" : "receipt"} is genuine.`];
+        const [look, headline] = checked.in_vain ? ["refused", "This request had no effect."] : ["genuine", `This ${checked.disclosed || checked.input ? "disclosure" : "receipt"} is genuine.`];
         say(look, headline, file.name, h("p", contents(checked)), h(".row", alter, whole));
       } else {
         const back = original && h("button.link.small", { onclick: () => check(original) }, "Check the original again");
@@ -75,9 +75,9 @@ export function receiptCard() {
 }
 
 function contents(checked) {
-  const { state, disclosed, time_ms, attested_by } = checked;
+  const { state, disclosed, input, time_ms, attested_by } = checked;
   const witnesses = attested_by.length > 2 || attested_by.includes(null) ? `${attested_by.length} replicas` : foreign(attested_by.map(it => cut(it, 24)).join(" and "));
-  const what = state ? held(disclosed ?? state) : asked(disclosed ? { ...checked, call: null, first: disclosed } : checked);
+  const what = input ? sealedInput(input) : state ? held(disclosed ?? state) : asked(disclosed ? { ...checked, call: null, first: disclosed } : checked);
   return [...what, ` on ${day(time_ms, "long")} at ${clock(time_ms)}. `, witnesses, " attest it."];
 }
 
@@ -86,6 +86,10 @@ const chosen = (text, most) => h("bdi.chosen", cut(text, most));
 
 function held({ key, value }) {
   return [chosen(key, 28), value === null ? " did not exist" : [" was ", h("b", "“", chosen(value, 28), "”")]];
+}
+
+function sealedInput({ value, by, about }) {
+  return ["A sealed input about ", chosen(about, 28), ", which claims to be by ", chosen(by, 24), ", was ", h("b", "“", chosen(value, 28), "”")];
 }
 
 function asked({ author: by, call: called, first, more }) {

@@ -82,12 +82,13 @@ function organization({ name, prefixes, quota }, { replicas, clients }) {
   const own = all => all.filter(it => it.organization === name);
   const row = (kind, detail, key) => h("li", h("span", kind), h("bdi.soft.cut", { title: detail }, detail), h("code.soft", { title: key }, hash(key)));
   const writes = prefix => (prefix === "" ? "any key" : `“${prefix}…”`);
+  const calls = names => (!names ? "" : `calls ${names.length > 0 ? `only ${names.join(", ")}` : "nothing"}; `);
   const rights = prefixes.length > 0 ? `may write ${prefixes.map(writes).join(", ")}` : "may not write";
   return h("li",
     h(".row", h("h3.cut", { title: name }, foreign(name)), h("bdi.soft.small.cut.end", { title: `It ${rights}, with up to ${counted(quota, "client")}.` }, rights)),
     h("ul.keys",
       own(replicas).map(it => row(`Replica ${it.id}`, `${it.standing} at ${it.address}`, it.key)),
-      own(clients).map(it => row(capital(it.role), it.role === "reader" ? "only reads" : `writes ${writes(it.prefix)}`, it.key))));
+      own(clients).map(it => row(capital(it.role), it.role === "reader" ? "only reads" : `${calls(it.calls)}writes ${writes(it.prefix)}`, it.key))));
 }
 
 function proposal(it, approve) {

@@ -1,0 +1,178 @@
+//! An owner gives a client its organization's encryption keys, and the seals that it trusts.
+
+use conclave_config::client_key::{self, Passphrase};
+use conclave_config::home::client_config::ClientConfig;
+use conclave_config::home::encryption_keys::{self, EncryptionKeys};
+use conclave_config::home::node_config;
+use conclave_config::home::seals_file::SealsFile;
+use conclave_consensus::clients::frames::read_wire::Consistency;
+use conclave_consensus::common::membership::ClientEntry;
+use conclave_consensus::execution::governance::seals::Seal;
+use conclave_crypto::encryption_key::EncryptionKey;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Instant;
+
+use super::owner::Ownership;
+use crate::client::Client;
+use crate::error::ClientError;
+use crate::governing::GovernError;
+
+/// The result of [`Client::hand_out`].
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct HandedOut {
+    /// The key files.
+    pub files: Vec<PathBuf>,
+    /// The prefixes of which the client remembers a generation that the owner's does not follow from. It keeps that memory.
+    pub disputed: Vec<String>,
+}
+
+impl Client {
+    /// Writes the encryption keys of this owner's organization into a client's home, former ones too, with the seals that this
+    /// home trusts. The client goes back to an earlier generation only if the owner has signed or accepted that.
+    ///
+    /// # Errors
+    /// As [`Self::recipient`], when the home belongs to a node or to another organization's client, and when a file cannot be written.
+    pub async fn hand_out(
+        &self,
+        home: &Path,
+        passphrase: Option<&Passphrase>,
+    ) -> Result<HandedOut, GovernError> {
+        let ownership = self.ownership().await?;
+        let entry = self.check_home(home, &ownership.organization).await?;
+        let write =
+            |(number, key): (u32, Arc<_>)| encryption_keys::write(home, (number, &key), passphrase);
+        let files = self
+            .all_keys(&ownership)
+            .await?
+            .into_iter()
+            .map(write)
+            .collect::<Result<_, _>>()
+            .map_err(ClientError::from)?;
+        Ok(HandedOut { files, disputed: self.hand_on_trust(home, entry).await? })
+    }
+
+    /// As [`Self::hand_out`], and returns only the key files.
+    ///
+    /// # Errors
+    /// As [`Self::hand_out`].
+    pub async fn hand_out_keys(
+        &self,
+        home: &Path,
+        passphrase: Option<&Passphrase>,
+    ) -> Result<Vec<PathBuf>, GovernError> {
+        Ok(self.hand_out(home, passphrase).await?.files)
+    }
+
+    /// The present key, and each earlier one that can read anything, by their numbers.
+    async fn all_keys(
+        &self,
+        ownership: &Ownership,
+    ) -> Result<BTreeMap<u32, Arc<EncryptionKey>>, ClientError> {
+        let ((own, key), cluster) = (self.own_recipient(ownership, false)?, self.cluster());
+        let mut all = BTreeMap::from([(own.value.number, Arc::new(key))]);
+        for prefix in ownership.seals.prefixes.iter().map(|it| it.prefix.as_bytes()) {
+            let Some(newest) = self.generation(prefix).await? else { continue };
+            let name = ownership.organization.clone();
+            if newest.recipients().any(|it| it.organization == name) {
+                // This advances what the home trusts, which the client inherits.
+                self.with_secrets(&[prefix], Instant::now(), |_| Ok(())).await?;
+            }
+            let earlier =
+                self.before_takeovers(&newest, Consistency::Linearizable, Instant::now()).await?;
+            let find = move |keys: &mut EncryptionKeys| {
+                let mut found = Vec::new();
+                for generation in earlier.iter().chain([&newest]) {
+                    for it in generation.recipients().filter(|it| it.organization == name) {
+                        found.extend(keys.of(it, &cluster)?.map(|key| (it.number, key)));
+                    }
+                    found.extend(
+                        generation
+                            .former_keys
+                            .iter()
+                            .filter_map(|it| Some((it.number, keys.former(it, &cluster)?))),
+                    );
+                }
+                Ok(found)
+            };
+            all.extend(self.with_keys(find).await?.map_err(ClientError::Invalid)?);
+        }
+        Ok(all)
+    }
+
+    /// Returns the prefixes for which the client keeps another generation than the ledger has.
+    async fn hand_on_trust(
+        &self,
+        home: &Path,
+        entry: Option<ClientEntry>,
+    ) -> Result<Vec<String>, ClientError> {
+        let (own, theirs) = (self.seal_state().file()?, SealsFile::load(home, self.cluster())?);
+        let trusted = Vec::from_iter(self.seal_state().keyring.read().trusted().cloned());
+        let (mut handed, mut disputed) = (Vec::new(), Vec::new());
+        for seal in trusted {
+            // An acceptance that the client has had before says nothing about what it has seen since.
+            let is_news = |it: &Seal| {
+                it.fingerprint == seal.fingerprint || theirs.accepted.get(&seal.prefix) != Some(it)
+            };
+            let is_vouched =
+                seal.signer == self.key() || own.accepted.get(&seal.prefix).is_some_and(is_news);
+            match theirs.trusted.values().find(|it| it.overlaps(seal.prefix.as_bytes())) {
+                Some(known) if !is_vouched && !self.descends(&seal, known).await? => {
+                    disputed.extend(
+                        (self.known_seals().get(&known.prefix) != Some(known))
+                            .then_some(seal.prefix),
+                    );
+                }
+                Some(_) | None => handed.push(seal),
+            }
+        }
+        SealsFile::update(home, self.cluster(), |file| {
+            handed.iter().for_each(|it| file.inherit(it, own.accepted.get(&it.prefix)));
+            file.client = entry;
+        })?;
+        Ok(disputed)
+    }
+
+    /// Whether a seal is this earlier one or follows from it. Numbers cannot tell, because a restore uses them again.
+    async fn descends(&self, seal: &Seal, earlier: &Seal) -> Result<bool, ClientError> {
+        let mut fingerprint = seal.fingerprint;
+        for number in (earlier.generation.saturating_add(1)..=seal.generation).rev() {
+            let found = self
+                .old_generation(&seal.prefix, number, Consistency::Linearizable, Instant::now())
+                .await?;
+            let Some(generation) = found.filter(|it| it.fingerprint() == fingerprint) else {
+                return Ok(false);
+            };
+            fingerprint = generation.previous;
+        }
+        Ok(fingerprint == earlier.fingerprint)
+    }
+
+    /// Refuses the home of a node, and of another organization's client. Returns the entry of its client, if it has one.
+    async fn check_home(
+        &self,
+        home: &Path,
+        organization: &str,
+    ) -> Result<Option<ClientEntry>, ClientError> {
+        let whose = if let Ok(config) = ClientConfig::load(home) {
+            let Ok(key) = client_key::public(&config.key) else { return Ok(None) };
+            match self.entry_as(Consistency::Linearizable, key).await? {
+                Some(other) if other.organization != organization => {
+                    format!("a client of {:?}", other.organization)
+                }
+                own => return Ok(own),
+            }
+        } else if home.join(node_config::FILE_NAME).exists() {
+            "a node, which needs no encryption key".to_owned()
+        } else {
+            return Ok(None);
+        };
+        let why = format!(
+            "{} is the home of {whose}; give the key only to clients of {organization:?}",
+            home.display()
+        );
+        Err(ClientError::Invalid(why))
+    }
+}

@@ -1,0 +1,41 @@
+//! Makes the disclosure of a sealed value, or of a sealed input within a value.
+
+use clap::Args;
+use conclave_client_lib::client::Client;
+use conclave_client_lib::error::ClientError;
+use conclave_client_lib::sealing::Wrapped;
+use conclave_consensus::clients::receipt::AnyReceipt;
+use conclave_crypto::envelope::is_marked;
+
+/// The options that choose among several sealed inputs.
+#[derive(Debug, Default, Args)]
+pub(crate) struct Labels {
+    /// Discloses the sealed input that names this organization as its maker
+    #[arg(long, value_name = "ORGANIZATION", requires = "disclose")]
+    by: Option<String>,
+    /// Discloses the sealed input with this subject
+    #[arg(long, value_name = "TEXT", requires = "disclose")]
+    about: Option<String>,
+}
+
+impl Labels {
+    /// The text of the disclosure for a proof that shows `stored` as the value of this key.
+    pub(crate) async fn disclose(
+        &self,
+        client: &Client,
+        proof: AnyReceipt,
+        (key, stored): (&[u8], &[u8]),
+    ) -> Result<String, ClientError> {
+        if !is_marked(stored) {
+            let fits =
+                |wanted: &Option<String>, label: &String| wanted.iter().all(|it| it == label);
+            let is_meant = |it: &Wrapped| fits(&self.by, &it.by) && fits(&self.about, &it.about);
+            return Ok(client.disclose_input(proof, key, is_meant).await?.to_json());
+        }
+        if self.by.is_some() || self.about.is_some() {
+            let why = "this value is sealed as a whole, so a disclosure reveals all of it; leave out --by and --about if you mean that";
+            return Err(ClientError::Invalid(why.to_owned()));
+        }
+        Ok(client.disclose(proof, key, stored).await?.to_json())
+    }
+}

@@ -1,0 +1,88 @@
+//! The options of `clients add` that limit a client to some applications.
+
+use clap::Args;
+use conclave_application::host::is_valid_name;
+use conclave_client_lib::client::Client;
+use conclave_config::ExitCode;
+use conclave_consensus::clients::frames::read_wire::Consistency;
+use conclave_consensus::common::version::ClusterVersion;
+use conclave_consensus::execution::governance::Overview;
+use conclave_consensus::execution::governance::extended::CALLABLE_MAX;
+use conclave_crypto::PublicKey;
+use std::collections::BTreeSet;
+
+use super::ask;
+use crate::cli::output::{Failure, note, warn};
+
+/// The applications of a client; `None` if it may call all.
+pub(super) type Limit = Option<BTreeSet<String>>;
+
+#[derive(Debug, Args)]
+pub(super) struct Callable {
+    /// The only applications that it may call [default: all, or those of a limited admin that adds it]
+    #[arg(long, value_name = "APPLICATION,…", value_delimiter = ',', value_parser = application)]
+    calls: Vec<String>,
+    /// It may call no application
+    #[arg(long, conflicts_with = "calls")]
+    no_calls: bool,
+}
+
+impl Callable {
+    /// The limit that was typed.
+    pub(super) fn limit(&self) -> Limit {
+        (self.no_calls || !self.calls.is_empty()).then(|| self.calls.iter().cloned().collect())
+    }
+
+    /// Refuses a limit that the cluster would deny. Without a limit, it says what the new client may call.
+    pub(super) async fn check(&self, client: &Client, overview: &Overview) -> Result<(), Failure> {
+        let own = limit_of(client, client.key()).await?;
+        let Some(names) = self.limit() else {
+            if own.is_some() {
+                note(&format!("this client may call {}, like this admin", in_words(own.as_ref())));
+            } else if overview.configuration.has(ClusterVersion::FIFTH) {
+                note(
+                    "this client may call every application for its whole organization; --calls or --no-calls would limit it",
+                );
+            }
+            return Ok(());
+        };
+        ask::require(overview, ClusterVersion::FIFTH, "a limit on calls")?;
+        if names.len() > CALLABLE_MAX {
+            return Err(Failure::invalid(format!(
+                "--calls names at most {CALLABLE_MAX} applications"
+            )));
+        }
+        if let Some(other) = own.as_ref().and_then(|own| names.difference(own).next()) {
+            let why = format!(
+                "this admin may not call {other}, and so cannot let another client call it; ask an owner"
+            );
+            return Err(Failure::new(ExitCode::Refused, why));
+        }
+        let known = ask::applications(client).await?.0;
+        for name in names.iter().filter(|it| !known.contains_key(*it)) {
+            warn(&format!(
+                "there is no application {name} yet; `conclave applications` lists them"
+            ));
+        }
+        Ok(())
+    }
+}
+
+/// Reads the limit of a client.
+pub(super) async fn limit_of(client: &Client, key: PublicKey) -> Result<Limit, Failure> {
+    Ok(client.callable_by(&[key], Consistency::Linearizable).await?.remove(&key))
+}
+
+/// A limit as the object of "may call".
+pub(super) fn in_words(limit: Option<&BTreeSet<String>>) -> String {
+    match limit {
+        None => "any application".to_owned(),
+        Some(names) if names.is_empty() => "no application".to_owned(),
+        Some(names) => format!("only {}", Vec::from_iter(names.iter().cloned()).join(", ")),
+    }
+}
+
+fn application(name: &str) -> Result<String, &'static str> {
+    let name = Some(name.trim()).filter(|it| is_valid_name(it));
+    name.map(str::to_owned).ok_or("an application's name has 1 to 64 small letters, digits, - or _")
+}

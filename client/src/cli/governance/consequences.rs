@@ -1,0 +1,100 @@
+//! The effects that a vote has on seals, events and other proposals, which its own words do not show.
+
+use conclave_client_lib::client::Client;
+use conclave_config::ExitCode;
+use conclave_consensus::common::version::ClusterVersion;
+use conclave_consensus::execution::applications::{Advice, Failure as Reason, Inquiry};
+use conclave_consensus::execution::governance::extended::{self, ListedMotion};
+use conclave_consensus::execution::governance::{Deploy, EventPrefixes, Motion, Overview};
+
+use super::{ask, report};
+use crate::cli::output::Failure;
+
+/// The warnings for a motion, unless the cluster would deny it with a reason that misleads.
+pub(super) async fn of(
+    client: &Client,
+    overview: &Overview,
+    motion: &Motion,
+) -> Result<Vec<String>, Failure> {
+    if let Motion::RemoveOrganization { name } = motion {
+        return of_expulsion(client, name).await;
+    }
+    if let Motion::ReservePrefix { application, prefix } = motion
+        && overview.configuration.has(ClusterVersion::FIFTH)
+        && ask::applications(client)
+            .await?
+            .0
+            .get(application)
+            .is_some_and(|it| it.prefix == *prefix)
+    {
+        return of_second_reservation(client, application.clone(), prefix.clone()).await;
+    }
+    Ok(Vec::new())
+}
+
+/// Names the open upgrades that would undo a configuration.
+pub(super) fn of_configuration(overview: &Overview, motion: &ListedMotion) -> Vec<String> {
+    let Some(extended::Motion::Configure { application, setup }) = motion.decode() else {
+        return Vec::new();
+    };
+    let effect = if overview.configuration.has(ClusterVersion::FIFTH) {
+        "becomes void once this passes"
+    } else {
+        "would undo this if it passed later; have it withdrawn"
+    };
+    let upgrades =
+        overview.governance.proposals.iter().filter(|it| it.motion.undoes(&application, &setup));
+    upgrades
+        .map(|it| {
+            format!(
+                "proposal {} is an upgrade with another setup, and {effect}",
+                report::short(&it.id)
+            )
+        })
+        .collect()
+}
+
+async fn of_expulsion(client: &Client, name: &str) -> Result<Vec<String>, Failure> {
+    let (mut sealed, mut read) = (Vec::new(), Vec::new());
+    let seals = client.announced_list().await?;
+    for seal in &seals.prefixes {
+        if seal.organization == name {
+            sealed.push(&seal.prefix);
+        } else if client
+            .generation(seal.prefix.as_bytes())
+            .await?
+            .is_some_and(|it| it.recipients().any(|it| it.organization == name))
+        {
+            read.push(&seal.prefix);
+        }
+    }
+    let remedies = [
+        (sealed, "which it has sealed, until an owner runs `conclave sealed create --take-over`"),
+        (read, "until the sealing owners run `conclave sealed renew`"),
+    ];
+    let affected = remedies.iter().filter(|(prefixes, _)| !prefixes.is_empty());
+    Ok(affected
+        .map(|(prefixes, remedy)| {
+            format!("{name:?} can still decrypt what is written under {prefixes:?}, {remedy}")
+        })
+        .collect())
+}
+
+async fn of_second_reservation(
+    client: &Client,
+    application: String,
+    prefix: String,
+) -> Result<Vec<String>, Failure> {
+    let effect = format!(
+        "{application} has this prefix already, so the proposal closes {:?} for its events",
+        EventPrefixes::beside(&prefix)
+    );
+    let deploy =
+        Deploy { application, prefix, version: 0, setup: String::new(), without: Vec::new() };
+    if let Advice::Rehearsed(Err((Reason::Refused(why), _))) =
+        client.advice(&Inquiry::CheckEvents(deploy)).await
+    {
+        return Err(Failure::new(ExitCode::Refused, format!("no vote was cast, since {why}")));
+    }
+    Ok(vec![effect])
+}

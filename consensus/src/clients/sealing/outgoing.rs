@@ -1,0 +1,169 @@
+//! Decides whether bytes may leave the client. A value that has left cannot be taken back, even if the cluster refuses it.
+
+use super::inputs::{OPENED, envelopes_in, has_opened};
+use super::{Cause, Keyring, SealError};
+use crate::execution::governance::seals::{Generation, Seal};
+use crate::execution::kv::{Examined, HasValues};
+use conclave_crypto::digest::Digest;
+use conclave_crypto::envelope::Envelope;
+use conclave_crypto::mistake;
+use std::collections::BTreeSet;
+
+/// The organizations that a writer allows to read its values, its own among them. To demand just any seal would accept a rival's.
+pub type Readers = BTreeSet<String>;
+
+/// A part of a request that may hold a secret, exactly as it would be sent.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub enum Outgoing<'a> {
+    /// A key and its new value.
+    Put(&'a [u8], &'a [u8]),
+    /// Values that replicas are to compare or sort.
+    Examined(&'a Examined<'a>),
+    /// The input of an application.
+    Input(&'a str),
+}
+
+/// The reason why a request must not be sent.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Withheld {
+    /// It breaks a rule of a sealed prefix.
+    #[error("{}", .0.cause)]
+    Sealed(SealError),
+    /// The writer has named its readers, and this key lies under no seal.
+    #[error(
+        "{0:?} is under no sealed prefix, so every organization could read its value; check it against `conclave sealed list`"
+    )]
+    Unsealed(String),
+    /// The seal over this key has these recipients, which the writer has not named.
+    #[error(
+        "{0:?} is also sealed for {1:?}; choose another prefix in `conclave sealed list`, or name each reader with a --sealed-for of its own"
+    )]
+    OtherReaders(String, Vec<String>),
+    /// The envelope for this key was not made with a secret of its seal.
+    #[error(
+        "the envelope for {0:?} was not made for that seal, so its readers are unknown; encrypt the value again"
+    )]
+    ForeignEnvelope(String),
+    /// The writer has named its readers, and an input has no envelope.
+    #[error(
+        "the input has no envelope, so every organization could read all of it; encrypt its secret with `conclave sealed wrap`"
+    )]
+    Unwrapped,
+    /// An input has the plaintext of an envelope.
+    #[error(
+        "the input has a field {OPENED}, which would publish a sealed value, so nothing was sent; remove the field"
+    )]
+    Opened,
+}
+
+impl From<SealError> for Withheld {
+    fn from(error: SealError) -> Self {
+        Self::Sealed(error)
+    }
+}
+
+impl Keyring {
+    /// Decides whether these bytes may be sent. Every path that sends a value asks this. If the writer has named its `readers`,
+    /// nothing may be [missing](Self::missing_to_write) for the key, or for the prefixes of an input's envelopes.
+    ///
+    /// # Errors
+    /// If they would publish a sealed value, or others than `readers` could read them.
+    pub fn check_outgoing(
+        &self,
+        bytes: Outgoing<'_>,
+        readers: Option<&Readers>,
+    ) -> Result<(), Withheld> {
+        match bytes {
+            Outgoing::Put(key, value) => self.check_sealed(key, value)?,
+            Outgoing::Examined(examined) => self.check_one_examined(examined)?,
+            Outgoing::Input(json) if has_opened(json) => return Err(Withheld::Opened),
+            Outgoing::Input(_) => {}
+        }
+        let Some(readers) = readers else { return Ok(()) };
+        match bytes {
+            Outgoing::Put(key, value) => self.check_readers(key, secret_of(value), readers),
+            Outgoing::Examined(Examined { keys, value: Some(value) })
+                if secret_of(value).is_none() =>
+            {
+                Err(Withheld::Unsealed(text(&keys.from)))
+            }
+            Outgoing::Examined(_) => Ok(()),
+            Outgoing::Input(json) => match &envelopes_in(json.as_bytes())[..] {
+                [] => Err(Withheld::Unwrapped),
+                envelopes => envelopes.iter().try_for_each(|it| {
+                    let secret = it.bytes().and_then(|bytes| secret_of(&bytes));
+                    self.check_readers(it.prefix.as_bytes(), secret, readers)
+                }),
+            },
+        }
+    }
+
+    /// Checks a value that is to be sent as it is.
+    ///
+    /// # Errors
+    /// If it is plain, and its key lies under a seal.
+    pub fn check_sealed(&self, key: &[u8], value: &[u8]) -> Result<(), SealError> {
+        match self.list().over(key).or_else(|| self.lost_over(key)) {
+            Some(seal) if Envelope::parse(value).is_none() => Err(Cause::Plain.under(&seal.prefix)),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Checks that a request compares and sorts no sealed values. It may compare with an envelope, which tells nobody anything.
+    ///
+    /// # Errors
+    /// If it does. The request must not be sent then.
+    pub fn check_examined(&self, request: &impl HasValues) -> Result<(), SealError> {
+        request.examined().iter().try_for_each(|it| self.check_one_examined(it))
+    }
+
+    fn check_one_examined(&self, Examined { keys, value }: &Examined<'_>) -> Result<(), SealError> {
+        // A range that ends before it begins has no keys, but its value is still meant for those that it names.
+        let named =
+            [&keys.from].into_iter().chain(&keys.to).filter(|_| keys.is_empty() && value.is_some());
+        let is_meant = |seal: &&Seal| {
+            seal.meets(keys) || named.clone().any(|it| it.starts_with(seal.prefix.as_bytes()))
+        };
+        let Some(seal) = self.known().find(is_meant) else { return Ok(()) };
+        match value {
+            None => Err(Cause::Sorted.under(&seal.prefix)),
+            Some(value) if Envelope::parse(value).is_some() => Ok(()),
+            Some(_) if mistake!("sealed-value-compared") => Ok(()),
+            Some(_) => Err(Cause::Compared.under(&seal.prefix)),
+        }
+    }
+
+    /// Checks that a secret belongs to the seal over this key, and that the seal has no other recipients than these.
+    fn check_readers(
+        &self,
+        key: &[u8],
+        secret: Option<Digest>,
+        readers: &Readers,
+    ) -> Result<(), Withheld> {
+        let seal = self.secrets_to_write(key)?.and(self.list().over(key));
+        let newest = seal.and_then(|it| self.generation(&it.prefix));
+        let newest: &Generation = &newest.ok_or_else(|| Withheld::Unsealed(text(key)))?.value;
+        // The sealer knows the secrets, even if liars have let it omit itself.
+        let all = newest.recipients().map(|it| &it.organization).chain([&newest.organization]);
+        let others = BTreeSet::from_iter(all.filter(|it| !readers.contains(*it)).cloned());
+        if !others.is_empty() && !mistake!("any-seal-suits-the-readers") {
+            return Err(Withheld::OtherReaders(text(key), Vec::from_iter(others)));
+        }
+        if secret.is_some_and(|it| newest.secrets.contains(&it)) {
+            Ok(())
+        } else {
+            Err(Withheld::ForeignEnvelope(text(key)))
+        }
+    }
+}
+
+fn secret_of(value: &[u8]) -> Option<Digest> {
+    Envelope::parse(value).map(|it| it.secret)
+}
+
+/// The beginning of a key, for an error.
+fn text(key: &[u8]) -> String {
+    String::from_utf8_lossy(key).chars().take(200).collect()
+}
