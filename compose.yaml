@@ -19,7 +19,7 @@ x-server: &server
     found: { condition: service_completed_successfully }
 
 x-replica: &replica
-  CONCLAVE_CLUSTER_VERSION: &version "4"
+  CONCLAVE_CLUSTER_VERSION: &version "5"
   CONCLAVE_NODE_LOG_FORMAT: text
   CONCLAVE_NODE_LOG_FILTER: ${CONCLAVE_NODE_LOG_FILTER:-warn}
 

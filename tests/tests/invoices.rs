@@ -257,7 +257,7 @@ fn compact(cluster: &Cluster) {
     cluster.conclave(0, &["compact", &revision]).succeeds();
 }
 
-fn start(setup: Setup) -> Cluster {
+pub(crate) fn start(setup: Setup) -> Cluster {
     let cluster = Cluster::start_with(&Setup { clients: 4, replicas: 4, ..setup });
     cluster.wait_owned();
     deploy(

@@ -21,6 +21,8 @@ class Mutations(Case):
     def test_changed_disclosures(self) -> None:
         for name in load(DISCLOSURES / "expected.json"):
             self._try(DISCLOSURES / name, "receipt", DISCLOSURES / "genesis.toml")
+        for file in sorted((DISCLOSURES / "inputs").glob("true-*.json")):
+            self._try(file, "receipt", file.with_name("genesis.toml"))
 
     def test_changed_tokens(self) -> None:
         for path in sorted(TOKENS.glob("*.json")):

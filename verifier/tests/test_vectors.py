@@ -50,6 +50,15 @@ class Vectors(Case):
             verdict = self.verdict("receipt", vectors / f"{name}.json", vectors / "genesis.toml")
             self.assertEqual(verdict["proven"], name == "last", name)
 
+    def test_only_an_input_of_a_row_or_a_successful_call_can_be_disclosed(self) -> None:
+        files = sorted((DISCLOSURES / "inputs").glob("*.json"))
+        self.assertEqual(len(files), 9)
+        for file in files:
+            verdict = self.verdict("receipt", file, file.with_name("genesis.toml"))
+            found = verdict.get("disclosed_input", {}).get("value")
+            expected = (True, "150") if file.name.startswith("true") else (False, None)
+            self.assertEqual((verdict["proven"], found), expected, file.name)
+
     def test_each_token_gets_its_verdict(self) -> None:
         for line, expected in load(TOKENS / "expected.json").items():
             file, *words = line.split()

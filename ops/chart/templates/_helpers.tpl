@@ -73,7 +73,7 @@ env:
   - { name: CONCLAVE_HOME, value: /var/lib/conclave }
   - { name: CONCLAVE_SOURCE, value: /etc/conclave }
   - name: CONCLAVE_CLUSTER_VERSION
-    value: {{ .Values.clusterVersion | default "" | required "clusterVersion is missing; give the one that `conclave status` shows, or 4 for a new cluster" | quote }}
+    value: {{ .Values.clusterVersion | default "" | required "clusterVersion is missing; give the one that `conclave status` shows, or 5 for a new cluster" | quote }}
   {{- range $key, $value := .Values.settings }}
   - { name: CONCLAVE_NODE_{{ upper $key }}, value: {{ quote $value }} }
   {{- end }}

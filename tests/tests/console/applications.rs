@@ -44,6 +44,21 @@ fn a_configuration_is_approved_and_the_newest_events_are_shown() {
     browser.until_text(".emitted li", "acme/29");
     assert_eq!(count(&browser, ".emitted li"), 20);
     browser.inspect("applications-events");
+
+    let bid = r#"client 1 call invoices '{"accept":["acme/7"]}'; join desk initech
+        owner 2 clients add desk/client.join --role writer --prefix initech/ --calls invoices
+        owner 0 sealed recipient >file; owner 2 sealed create initech/acme/ file
+        owner 0 sealed key --out net/client0; owner 2 sealed key --out desk
+        rate=$(conclave --home desk sealed wrap initech/acme/ --about acme/7 150)
+        conclave --home desk call invoices '{"bid":{"id":"acme/7","rate":'$rate'}}'"#;
+    crate::sealed::sh(&cluster, bid).succeeds();
+    browser.until_text(".emitted li", r#""about":"acme/7","$opened":150"#);
+    browser.open(&format!("{}#ledger/key/invoices/inv/rows/acme/7", page.url()));
+    browser.until_text(".versions", "$opened");
+    browser.inspect("ledger-sealed-input");
+    browser.click("#tabs [href='#members']");
+    browser.until_text("body", "calls only invoices");
+    browser.inspect("members-limited");
 }
 
 #[test]

@@ -1,11 +1,17 @@
 //! Sealed prefixes, as owners, recipients and everybody else meet them.
 
 mod disclosures;
+mod inputs;
 pub(crate) mod leaks;
+mod readers;
 mod recipients;
 mod recovery;
+mod renewal;
+mod requests;
+mod takeover;
 
-use conclave_tests::{Cluster, Running, Setup, binaries};
+use conclave_tests::shell::Shell;
+use conclave_tests::{Cluster, Outcome, Running, Setup, binaries};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
@@ -26,6 +32,33 @@ pub(crate) fn recipient(cluster: &Cluster, id: usize, more: &[&str]) -> String {
 
 pub(crate) fn hand_out(cluster: &Cluster, id: usize) {
     cluster.owner(id, &["sealed", "key", "--out", &text(&cluster.client_home(id))]).succeeds();
+}
+
+/// Runs a script beside the cluster's homes. In it `owner N` and `client N` run `conclave` with those homes, `pass MOTION` gets
+/// three votes, and `join HOME ORGANIZATION` makes the home of a new key.
+pub(crate) fn sh(cluster: &Cluster, script: &str) -> Outcome {
+    const FUNCTIONS: &str = r#"
+        owner() { home=net/node$1/owner; shift; conclave --home $home "$@"; }
+        client() { home=net/client$1; shift; conclave --home $home "$@"; }
+        pass() { id=$(owner 0 propose "$@"); owner 1 approve $id; owner 2 approve $id; }
+        join() { conclave init --genesis net/genesis.toml --home $1 --organization $2 >$1.key; }
+    "#;
+    Shell::new(cluster.scratch(""), "").attempt(&format!("{FUNCTIONS}{script}"))
+}
+
+/// Stops the cluster, and checks that no block or file of a replica has this text.
+fn assert_never_sent(cluster: &mut Cluster, secret: &str) {
+    const PLAIN: &str = "marker-that-is-plain";
+    cluster.conclave(0, &["--timeout", "60s", "put", "open/last", PLAIN]).succeeds();
+    cluster.wait_settled(1);
+    cluster.stop_all();
+    let blocks = cluster.nodes[0].ledger("export", &[]).succeeds().stdout;
+    assert!(
+        blocks.contains(PLAIN) && leaks::contains(&cluster.nodes[0].home, PLAIN),
+        "the search works"
+    );
+    assert_eq!(blocks.lines().find(|it| it.contains(secret)), None);
+    assert!(cluster.nodes.iter().all(|node| !leaks::contains(&node.home, secret)));
 }
 
 /// The values under `deals/` as a client sees them, on one line.

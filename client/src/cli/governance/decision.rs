@@ -27,7 +27,6 @@ pub(super) struct Decision {
 }
 
 /// An operation of any kind.
-#[expect(clippy::large_enum_variant, reason = "a command makes one")]
 pub(super) enum Request {
     Released(Operation),
     ProposeExtended(extended::Motion),

@@ -5,9 +5,7 @@ use conclave_config::date;
 use conclave_consensus::common::message::{BlockHeader, Change};
 use conclave_consensus::common::tagged;
 use conclave_consensus::common::types::ClientId;
-use conclave_consensus::execution::governance::{
-    Closed, Closing, Notice, Operation, Reply, extended,
-};
+use conclave_consensus::execution::governance::{Closed, Closing, Notice, Operation, Reply};
 use conclave_consensus::execution::ledger::StoredBlock;
 use conclave_consensus::execution::registry::Registry;
 use conclave_crypto::digest::Digest;

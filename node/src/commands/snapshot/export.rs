@@ -70,7 +70,8 @@ fn write(
     let (mut newest, mut batch) = (BTreeMap::new(), WriteBatch::default());
     for entry in generations.into_rows()? {
         let (key, row) = entry?;
-        let signed: Signed<Generation> = wire::decode_stored(&row).map_err(io::Error::other)?;
+        let signed: Signed<Generation> =
+            wire::decode(&row, wire::FRAME_BYTES_MAX).map_err(io::Error::other)?;
         let before = newest.insert(signed.value.prefix.clone(), (key, row));
         if let Some((key, row)) = before.filter(|_| signed.value.is_takeover()) {
             batch.put(Table::Coordination, key, row);

@@ -95,7 +95,7 @@ impl Organization {
             key=$(conclave init --genesis genesis.toml --members members.json --organization $ORG --home {home})
             echo $key >{home}/public
             [ ! -e owner/own-replicas ] || cp owner/own-replicas {home}
-            conclave --home owner clients add {home}/client.join --role writer --prefix {prefix}"
+            conclave --home owner clients add {home}/client.join --role writer --prefix {prefix} --calls bank,invoices"
         ));
     }
 

@@ -142,7 +142,7 @@ impl World {
     pub(super) fn seal(&mut self, seal: Seal) {
         let (prefix, partner) = (seal.prefix, FOUNDERS[seal.partner]);
         self.organization(seal.owner)
-            .owner(&format!("sealed create {prefix} exchange/{partner}.recipient"));
+            .owner(&format!("sealed create {prefix} --for {partner} exchange/{partner}.recipient"));
         self.seals.insert(seal, [seal.partner].into());
     }
 

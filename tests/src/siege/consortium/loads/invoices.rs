@@ -16,6 +16,8 @@ pub(crate) const BOTH_BANKS: &str = r#"{"banks":["Customs","Insurer"]}"#;
 
 const MODULE: &[u8] = include_bytes!("../../../../../examples/modules/invoices.wasm");
 const WINNING_RATE: u32 = 150;
+/// One winning bid in so many is disclosed to an auditor.
+const DISCLOSED_EVERY: u64 = 8;
 
 #[derive(Default)]
 pub(crate) struct Invoices {
@@ -32,7 +34,8 @@ impl Load for Invoices {
 
     fn start(self: Arc<Self>, world: &World, workers: &mut Workers) {
         let parties = [HARBOR, CARRIER, CUSTOMS, INSURER].map(|index| world.organization(index));
-        workers.repeat(1_000, move |number| self.finance(&parties, number));
+        let has_receipts = world.faults.replicas_may_lie();
+        workers.repeat(1_000, move |number| self.finance(&parties, number, has_receipts));
     }
 
     fn check(&self, world: &World) -> Vec<(&'static str, Verdict)> {
@@ -41,7 +44,12 @@ impl Load for Invoices {
 }
 
 impl Invoices {
-    fn finance(&self, [supplier, buyer, winner, loser]: &[Arc<Organization>; 4], number: u64) {
+    fn finance(
+        &self,
+        [supplier, buyer, winner, loser]: &[Arc<Organization>; 4],
+        number: u64,
+        has_receipts: bool,
+    ) {
         let id = format!("Harbor/{number}");
         let call = |caller: &Organization, kind: &str, input: Value| {
             let response = caller.post(
@@ -68,6 +76,18 @@ impl Invoices {
             assert_eq!(refusal["reason"], "only the listed banks may bid");
         }
 
+        if has_receipts && number.is_multiple_of(DISCLOSED_EVERY) {
+            let file = format!("../receipts/bid-{number}");
+            supplier
+                .long_command(
+                    "client",
+                    &format!(
+                        "get invoices/inv/rows/{id} --proof {file} --disclose --by {}",
+                        winner.name
+                    ),
+                )
+                .succeeds();
+        }
         let open = |route, bid| supplier.post(route, None, bid).expect("JSON")["$opened"].take();
         assert_eq!(open("open", &losing), SEALED_MARKER, "the supplier cannot read a bid on {id}");
         let award =

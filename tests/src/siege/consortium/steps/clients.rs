@@ -1,6 +1,6 @@
 //! Steps that concern clients and their keys, from `docs/operate/members.md` and `docs/use/sealed.md`.
 
-use crate::siege::consortium::world::{FOUNDERS, SEALED_MARKER, Seal, World};
+use crate::siege::consortium::world::{FOUNDERS, SEALED_MARKER, Seal, World, concurrently};
 use rand::seq::IteratorRandom as _;
 
 pub(super) fn kill_gateway(world: &mut World, index: usize) {
@@ -23,13 +23,7 @@ pub(super) fn revoke(world: &mut World, index: usize) {
         workstation.run("mv gateway $(mktemp -dp . --suffix=.revoked); mv successor gateway");
         world.members[index].start_gateway();
     });
-    for (Seal { prefix, owner, .. }, readers) in &world.seals {
-        if *owner == index || readers.contains(&index) {
-            world
-                .organization(*owner)
-                .owner(&format!("sealed add {prefix} exchange/{name}.recipient"));
-        }
-    }
+    concurrently(&world.members[..FOUNDERS.len()], |it| it.organization.owner("sealed renew"));
 }
 
 /// Adds or removes a recipient, and checks that it reads the next value, or no longer does.
@@ -48,9 +42,17 @@ pub(super) fn change_recipients(world: &mut World, index: usize) {
         owner.owner(&format!("sealed remove {prefix} {name}"));
     } else {
         readers.insert(other);
-        owner.owner(&format!("sealed add {prefix} exchange/{name}.recipient"));
+        owner.owner(&format!("sealed add {prefix} --for {name} exchange/{name}.recipient"));
     }
-    owner.command(&format!("put {prefix}note {SEALED_MARKER}")).succeeds();
+    let put = |key: &str, more: &str| {
+        owner.command(&format!(
+            "put {key} {SEALED_MARKER} --sealed-for {} {more}",
+            FOUNDERS[partner]
+        ))
+    };
+    put("$ORG/mistyped", "").exits(3);
+    put(&format!("{prefix}note"), "").exits(if present.is_some() { 0 } else { 3 });
+    put(&format!("{prefix}note"), &format!("--sealed-for {name}")).succeeds();
     let read =
         world.organization(other).command(&format!("get {prefix}note --prefix --print-value-only"));
     let expected =

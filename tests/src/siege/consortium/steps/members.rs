@@ -1,7 +1,7 @@
 //! Steps that change the voters, from `docs/operate/members.md`.
 
 use crate::siege::consortium::member::{Member, Role};
-use crate::siege::consortium::world::{NEWCOMER, World};
+use crate::siege::consortium::world::{NEWCOMER, SEALED_MARKER, World};
 use crate::wait;
 use conclave_consensus::common::version::ClusterVersion;
 
@@ -43,14 +43,24 @@ pub(super) fn admit(world: &mut World, sponsor: usize) {
     world.members.push(newcomer);
 }
 
-/// The founders remove the newcomer's replica, and then its organization.
+/// The founders remove the newcomer's replica, and then its organization. It leaves a lease, and a seal that the proposer takes over.
 pub(super) fn expel(world: &mut World, proposer: usize) {
+    let (heir, leaver) = (world.organization(proposer), world.organization(NEWCOMER));
+    let (name, shared) = (&heir.name, format!("{}/{}/", heir.name, leaver.name));
+    world.pass(proposer, &format!("organization {0} --prefix {0}/ --prefix {shared}", leaver.name));
+    leaver.owner(&format!("sealed create {shared} --for {name} exchange/{name}.recipient"));
+    leaver.long_command("client", "lease grant 30").succeeds();
+    heir.command(&format!("put {shared}1 {SEALED_MARKER}")).succeeds();
     world.pass(proposer, &format!("remove-replica {}", world.members[NEWCOMER].id));
     let status = world.members[NEWCOMER].node.wait_for_exit();
     assert!(status.success(), "a removed replica ended with {status}");
     let expelled = world.members.remove(NEWCOMER).organization;
     world.pass(proposer, &format!("remove-organization {}", expelled.name));
     expelled.long_command("client", "put $ORG/opens never").exits(4);
+    heir.owner(&format!("sealed create {shared} --take-over"));
+    heir.owner("sealed key --out client");
+    heir.command(&format!("put {shared}2 {SEALED_MARKER} --sealed-for $ORG")).succeeds();
+    assert_eq!(Vec::from_iter(heir.entries(&shared).iter().map(|it| &it["readable"])), [true; 2]);
 }
 
 /// Replaces a replica whose home is gone by a new one at the same address.

@@ -1,0 +1,121 @@
+//! Ordinary mistakes of a writer publish nothing.
+
+use conclave_tests::{Setup, http};
+use data_encoding::BASE64;
+use serde_json::json;
+
+use super::{assert_never_sent, deals, sh, spawn, start};
+
+#[test]
+fn a_writer_that_names_its_readers_sends_nothing_to_others() {
+    let mut cluster = start(Setup::raft());
+    let sh = |script: &str| sh(&cluster, script);
+    for line in [
+        "client 0 put $key $value $readers",
+        "client 0 cas $key $value $value $readers",
+        "client 0 cas $key-new $value --absent $readers",
+        r"printf '\nput %s %s\n' $key $value | client 0 txn $readers",
+        r#"printf 'revision("k") = "0"\n\n\nput %s %s\n' $key $value | client 0 txn $readers"#,
+        "client 0 elect $key $value $readers -- true",
+        "echo $key,$value >one.csv; client 0 import one.csv --columns k,v $readers",
+        "echo $key,$value | client 0 import - --columns k,v $readers",
+    ] {
+        let run = |key, reader| {
+            sh(&format!("key={key} value=the-secret readers='--sealed-for {reader}'; {line}"))
+        };
+        run("deal/7", "globex").exits(3).says(&[
+            "\"deal/7",
+            "every organization",
+            "nothing was sent",
+        ]);
+        run("deals/7", "initech").exits(3).says(&["\"deals/7", "also sealed for [\"globex\"]"]);
+        run("deals/7", "globex").succeeds();
+    }
+    sh(r#"echo 'value("deal/7") = "the-secret"' | client 0 txn --sealed-for globex"#)
+        .exits(3)
+        .says(&["every organization"]);
+
+    let gateway = spawn(
+        &cluster,
+        0,
+        &["gateway", "--listen", "127.0.0.1:0", "--stop-on-eof", "--sealed-for", "globex"],
+    );
+    let address = gateway
+        .prints("\n")
+        .trim()
+        .rsplit('/')
+        .next()
+        .and_then(|it| it.parse().ok())
+        .expect("an address");
+    let post = |path: &str, body: &str| http::post(address, path, body).expect("a response").0;
+    let put = |key: &[u8]| {
+        post(
+            "/v3/kv/put",
+            &json!({"key": BASE64.encode(key), "value": BASE64.encode(b"the-secret")}).to_string(),
+        )
+    };
+    assert!(put(b"deals/8") == 200 && put(b"deal/8") != 200);
+    let wrap =
+        |reader| post(&format!("/conclave/v1/wrap?prefix=deals/&about=x&sealed_for={reader}"), "1");
+    assert_eq!(["globex", "acme"].map(wrap), [200, 400]);
+    assert_never_sent(&mut cluster, "the-secret");
+}
+
+#[test]
+fn neither_a_typo_nor_a_doubled_prefix_moves_a_value_out_of_its_seal() {
+    let mut cluster = start(Setup::raft());
+    let sh = |script: &str| sh(&cluster, script);
+    sh("join desk acme; owner 0 clients add desk/client.join --role writer --prefix acme/
+        owner 0 sealed create acme/deals/; owner 0 sealed key --out desk
+        echo acme/deals/7,the-secret >one.csv")
+    .succeeds();
+    for line in [
+        "put acne/deals/7 the-secret",
+        "put acne/deals/7 the-secret --lease 1",
+        "cas acne/deals/7 the-secret 1",
+    ] {
+        sh(&format!("conclave --home desk {line}"))
+            .exits(4)
+            .says(&["outside this client's prefix"]);
+    }
+    let import =
+        |more: &str| sh(&format!("conclave --home desk import one.csv --columns k,v {more}"));
+    import("").exits(3).says(&["\"acme/acme/deals/7\"", "--prefix ''"]);
+    import("--prefix ships/ --dry-run")
+        .exits(4)
+        .says(&["\"ships/acme/deals/7\" cannot be written"]);
+    import("--prefix '' --dry-run")
+        .succeeds()
+        .says(&["\"acme/deals/7\", and only acme", "permissions were checked"]);
+    import("--prefix ''").succeeds();
+    // The home remembers the old prefix, and must not refuse by it.
+    sh("owner 0 clients remove $(cat desk.key); owner 0 clients add desk/client.join --role writer --prefix other/
+        conclave --home desk put other/7 public").succeeds();
+    sh("until grep -qs acme//deals/x gateway.log; do sleep 0.1; done |
+        client 0 gateway --listen 127.0.0.1:0 --stop-on-eof --namespace acme/ 2>gateway.log")
+    .succeeds();
+    assert_never_sent(&mut cluster, "the-secret");
+    super::sh(&cluster, "client 0 import one.csv --columns k,v --dry-run")
+        .succeeds()
+        .says(&["permissions were not checked"]);
+}
+
+#[test]
+fn a_swapped_recipient_file_is_refused() {
+    let cluster = start(Setup::raft());
+    let sh = |script: &str| sh(&cluster, script);
+    sh("client 0 put deals/7 410; owner 2 sealed recipient | tee Globex.recipient >acme.recipient")
+        .succeeds();
+    sh("owner 0 sealed add deals/ Globex.recipient")
+        .exits(3)
+        .says(&["of \"initech\", not of \"globex\""]);
+    sh("owner 0 sealed add deals/ acme.recipient --for globex")
+        .exits(3)
+        .says(&["--for does not name"]);
+    sh("owner 0 sealed add deals/ --for initech").exits(3).says(&["no current recipient file"]);
+    sh("owner 2 sealed key --out net/client2").succeeds();
+    assert_eq!(deals(&cluster, 2), "(sealed)");
+    // A file may well be named after the organization to which it was sent.
+    sh("owner 0 sealed add deals/ acme.recipient").succeeds();
+    assert_eq!(deals(&cluster, 2), "410");
+}
