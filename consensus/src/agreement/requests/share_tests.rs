@@ -2,6 +2,9 @@
 
 use super::tests::{ask, decide, of, request};
 use super::*;
+use crate::agreement::byzantine::Hooks as _;
+use crate::agreement::pbft::Pbft;
+use crate::agreement::tendermint::Tendermint;
 use crate::common::message::Batch;
 use crate::common::quorum::Faults;
 use crate::common::types::Timestamp;
@@ -75,7 +78,9 @@ fn a_busy_client_is_limited_only_while_it_delays_another() {
 
 #[test]
 fn a_batch_is_late_sooner_where_a_request_waits_for_two() {
-    for (batches_awaited, late_ms) in [(1, 140), (2, 120)] {
+    for (batches_awaited, late_ms) in
+        [(Pbft::BATCHES_AWAITED, 140), (Tendermint::BATCHES_AWAITED, 120)]
+    {
         let mut leader = Leader::with(&[(1, 1), (9, 1_000)]);
         leader.propose();
         let shares = [late_ms - 1, late_ms].map(|after_ms| {

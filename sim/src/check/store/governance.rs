@@ -35,7 +35,9 @@ impl Reference {
         }
         match Operation::decode(operations) {
             Some(Operation::Propose { motion, .. }) => _ = self.proposals.insert(request, motion),
-            Some(Operation::AddClient { join, prefix, .. }) => {
+            Some(Operation::AddClient { join, prefix, .. })
+                if Reply::decode(result) == Some(Reply::Done) =>
+            {
                 _ = self.added_prefixes.insert(join.value.key, prefix)
             }
             _ => {}

@@ -18,6 +18,8 @@ const KILLED_AFTER_S: [f32; 5] = [0.8, 0.6, 1.0, 0.7, 0.9];
 pub(crate) struct Imports {
     /// The number of acknowledged records.
     imported: Mutex<u64>,
+    /// The number of imports that were killed after they had sent records.
+    interrupted: Mutex<u64>,
 }
 
 impl Load for Imports {
@@ -37,13 +39,18 @@ impl Load for Imports {
             std::fs::write(carrier.workstation.path(&file), String::from_iter(lines))
                 .expect("our own directory");
             let import = format!("import {file} --prefix {PREFIX} --batch 15 --resume -w json");
-            if round % 2 == 1 {
+            let first_try = (round % 2 == 1).then(|| {
                 let seconds = KILLED_AFTER_S[round as usize / 2 % KILLED_AFTER_S.len()];
                 carrier.workstation.attempt(&format!(
                     "timeout -s KILL {seconds} conclave --home client {import} || true"
-                ));
+                ))
+            });
+            let summary = carrier.command(&import).succeeds().json();
+            assert_eq!(summary["records"], end - first);
+            if summary["imported"] != RECORDS_PER_ROUND {
+                let first_try = first_try.expect("only a second try finds some of its records");
+                *self.interrupted.lock() += u64::from(first_try.stdout.is_empty());
             }
-            assert_eq!(carrier.command(&import).succeeds().json()["records"], end - first);
             *self.imported.lock() = end;
         });
     }
@@ -67,7 +74,10 @@ impl Imports {
                 format!("record {key} is {entry}")
             })?;
         }
-        Ok(format!("{imported} sealed records, each written once and readable"))
+        let interrupted = self.interrupted.lock();
+        Ok(format!(
+            "{imported} sealed records, each written once and readable; {interrupted} imports were killed while they wrote"
+        ))
     }
 }
 
