@@ -5,12 +5,14 @@ use super::members::QUIET;
 use super::{Mistake, Shape, mistake};
 use crate::application::{RESULTS, ROWS};
 use crate::check::seals;
+use crate::plan::short::Length;
 
 const GOVERNANCE: &[&str] = &["governance"];
 
 const SEALED: &[Shape] = &[Shape { wish: Some("seal"), ..QUIET }];
 const ABANDONED: &[Shape] = &[Shape { wish: Some("abandon-seal"), ..QUIET }];
-const MODULE: &[Shape] = &[Shape { application: Some("module"), calm: true, ..PROBED }];
+pub(super) const MODULE: &[Shape] =
+    &[Shape { application: Some("module"), calm: true, length: Length::Short, ..PROBED }];
 
 pub(super) const ALL: &[Mistake] = &[
     mistake(

@@ -1,5 +1,7 @@
 //! Mistakes that were written without a look at the attackers. Most are searched for with the seeds of a default hunt.
 
+use super::authority::MODULE;
+use super::members::QUIET;
 use super::{Mistake, SEED, Shape, Who, mistake};
 use crate::check::{claims, following, proofs, store};
 use crate::client::witnesses;
@@ -20,6 +22,23 @@ pub(super) const TENDERMINT: Shape = Shape { protocol: Protocol::Tendermint, ..P
 const RAFT: Shape = Shape { protocol: Protocol::Raft, ..PBFT };
 
 pub(super) const ALL: &[Mistake] = &[
+    mistake(
+        "native-digest-outlives-module",
+        "the digest of a native version is demanded after a module has replaced it",
+        &["accountability"],
+        MODULE,
+    ),
+    mistake(
+        "lease-needs-its-client",
+        "a lease cannot end once its client is revoked",
+        &["liveness"],
+        &[Shape {
+            wish: Some("clients"),
+            coordination: Switch::Always,
+            length: Length::Short,
+            ..QUIET
+        }],
+    ),
     mistake(
         "old-view-changes-reused",
         "a NEW-VIEW may rest on VIEW-CHANGEs of another view",

@@ -8,9 +8,10 @@ use crate::common::wire;
 use crate::execution::kv::Stop;
 use crate::execution::kv::call::CallError;
 use crate::execution::ledger::{damaged, parse};
-use crate::execution::registry::{has_stored_switch, stored_organization};
+use crate::execution::registry::{self, has_stored_switch, stored_organization};
 use crate::execution::state_machine::StateView;
 use crate::execution::storage::{StorageError, Table, TableReader};
+use conclave_crypto::mistake;
 use std::collections::BTreeMap;
 
 const CLIENT: u8 = b'c';
@@ -71,6 +72,9 @@ fn organization_key_of(
     client: &ClientId,
 ) -> Result<Vec<u8>, StorageError> {
     let unknown = || damaged(Table::Coordination, &client_key(client), "it counts for no client");
+    if mistake!("lease-needs-its-client") {
+        state.get(Table::Registry, &registry::client_key(client))?.ok_or_else(unknown)?;
+    }
     Ok(organization_key(&stored_organization(state, client)?.ok_or_else(unknown)?))
 }
 

@@ -47,7 +47,9 @@ impl Registry {
     pub(crate) fn digest_in_force(&self, application: &str) -> Option<Digest> {
         self.deploy_runs(application)
             .iter()
-            .rfind(|run| run.succeeded)
+            .rfind(|run| {
+                run.succeeded && !(run.is_module && mistake!("native-digest-outlives-module"))
+            })
             .filter(|run| !run.is_module)?
             .digest
     }
