@@ -52,7 +52,7 @@ class Vectors(Case):
 
     def test_only_an_input_of_a_row_or_a_successful_call_can_be_disclosed(self) -> None:
         files = sorted((DISCLOSURES / "inputs").glob("*.json"))
-        self.assertEqual(len(files), 9)
+        self.assertEqual(len(files), 10)
         for file in files:
             verdict = self.verdict("receipt", file, file.with_name("genesis.toml"))
             found = verdict.get("disclosed_input", {}).get("value")

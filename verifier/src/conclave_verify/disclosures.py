@@ -72,10 +72,30 @@ def _successful_input(proven: ProvenRequest | ProvenValue) -> bytes:
 def _parse(text: bytes) -> object:
     """Parse JSON, with objects as tuples of their fields. Anything else is None."""
     try:
-        # Numbers do not matter here, and `int` refuses the constants that JSON lacks.
-        return json.loads(text.decode(), object_pairs_hook=tuple, parse_int=len, parse_constant=int)
+        return _load(_without_deep_parts(text.decode()))
     except (ValueError, RecursionError):
         return None
+
+
+def _load(text: str) -> object:
+    # Numbers do not matter here, and `int` refuses the constants that JSON lacks.
+    return json.loads(text, object_pairs_hook=tuple, parse_int=len, parse_constant=int)
+
+
+def _without_deep_parts(text: str) -> str:
+    """Check each part that is nested too deeply for `json` by itself, and put null in its place."""
+    tokens: list[str] = []
+    starts = []
+    for token in re.findall(r'"(?:[^"\\]|\\.)*"?|[^][{}"]+|.', text, re.DOTALL):
+        tokens.append(token)
+        if token in {"[", "{"}:
+            starts.append(len(tokens) - 1)
+        elif token in {"]", "}"} and starts:
+            start = starts.pop()
+            if len(starts) >= _LEVELS_MAX:
+                _load("".join(tokens[start:]))
+                tokens[start:] = [" null "]
+    return "".join(tokens)
 
 
 def _envelopes(value: object, levels: int) -> Iterator[tuple[str, str, bytes | None]]:
