@@ -22,7 +22,7 @@ const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct SealState {
     pub(crate) keyring: RwLock<Keyring>,
     pub(crate) keys: Mutex<EncryptionKeys>,
-    /// Whether `keys` has files. A write must not wait for that lock.
+    /// Whether `keys` has had files, or this owner has derived a key. A write must not wait for that lock.
     has_key: AtomicBool,
     /// The client's own entry, as it was last read.
     pub(crate) entry: RwLock<Option<Arc<ClientEntry>>>,
@@ -62,7 +62,7 @@ impl SealState {
             file.client.filter(|it| it.key == home.key.public()).or_else(|| home.entry.clone());
         Ok(Self {
             keyring: RwLock::new(keyring),
-            has_key: keys.has_files().into(),
+            has_key: (keys.has_files() || file.key_number > 0).into(),
             keys: Mutex::new(keys),
             entry: RwLock::new(entry.map(Arc::new)),
             reading: tokio::sync::Mutex::default(),
@@ -82,7 +82,7 @@ impl SealState {
     /// Looks for new key files.
     pub(crate) fn refresh_keys(&self, keys: &mut EncryptionKeys) {
         if keys.refresh() {
-            self.has_key.store(keys.has_files(), Ordering::Relaxed);
+            self.has_key.fetch_or(keys.has_files(), Ordering::Relaxed);
             self.keyring.write().forget_failures();
         }
     }

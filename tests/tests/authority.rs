@@ -31,6 +31,7 @@ fn a_limited_client_calls_only_its_applications_and_hands_on_no_others() {
     };
     add("heir", "--calls invoices").exits(4).says(&["may not call invoices"]);
     add("heir", "").succeeds().says(&["only bank, custody"]);
+    add("heir", "").says(&["already done"]);
     add("intern", "--no-calls").succeeds();
     add("intern", "--calls bank").exits(4).says(&["may call no application", "remove it"]);
     let call = |home, number: u64, more| {
@@ -61,7 +62,7 @@ fn a_configuration_voids_an_upgrade_and_a_second_reservation_closes_the_events()
         sh(&format!(r#"owner 0 propose upgrade invoices 2 --module '{MODULES}/invoices-2.wasm' --setup '{{"banks":{banks}}}'"#)).succeeds().stdout
     });
     sh(r#"pass configure invoices '{"banks":[]}'"#).succeeds().says(&[old.trim(), "becomes void"]);
-    let open = sh("owner 0 proposals --ids").succeeds().stdout;
+    let open = sh("owner 1 proposals --ids").succeeds().stdout;
     assert!(!open.contains(old.trim()) && open.contains(same.trim()), "{open}");
 
     deploy(

@@ -29,8 +29,15 @@ impl Client {
         if keys.is_empty() || known.as_ref().is_some_and(|it| permits(it).is_ok()) {
             return Ok(());
         }
-        let entry = self.read_entry(called).await?.or(known);
-        entry.map_or(Ok(()), |it| permits(&it).map_err(ClientError::Refused))
+        if let Some(entry) = self.read_entry(called).await?.or(known) {
+            return permits(&entry).map_err(ClientError::Refused);
+        }
+        match Box::pin(self.overview()).await {
+            Ok(overview) if overview.governance.owners().contains(&self.key()) => {
+                Err(ClientError::Refused(Refusal::Role { role: "owner".to_owned() }))
+            }
+            Ok(_) | Err(_) => Ok(()),
+        }
     }
 
     /// Reads the client's entry again if the cluster has refused what the remembered one permits.

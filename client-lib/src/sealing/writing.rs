@@ -40,7 +40,7 @@ impl Client {
     /// # Errors
     /// The error that a write would get.
     pub async fn check_can_write(&self, key: &[u8]) -> Result<(), ClientError> {
-        self.seal(key, Vec::new()).await?;
+        self.seal(key, b"a value".into()).await?;
         self.check_permission(&[key], Instant::now()).await
     }
 
@@ -68,6 +68,9 @@ impl Client {
             let mut sealed = request.clone();
             self.seal_all(sealed.puts_mut(), !self.keeps_envelopes(), called).await?;
             let puts = sealed.puts_mut();
+            if !state.has_key() {
+                state.reload_if_due();
+            }
             if state.has_key() && puts.iter().any(|(_, value)| !is_marked(value)) {
                 self.check_permission(
                     &Vec::from_iter(puts.into_iter().map(|(key, _)| key)),

@@ -15,16 +15,18 @@ fn one_of_two_bids_is_disclosed_and_an_unwrapped_one_is_not_sent() {
     let sh = |script: &str| sh(&cluster, script);
     sh(&format!("client 0 call invoices '{}'", drafts(7..8, 1 << 50))).succeeds();
     sh(r#"pass configure invoices '{"banks":["initech","umbrella"]}'; client 1 call invoices '{"accept":["acme/7"]}'
-        owner 0 sealed recipient >file; owner 2 sealed create initech/acme/ file; owner 3 sealed create umbrella/ file
+        owner 0 sealed recipient >file; owner 2 sealed create initech/acme/ file; owner 3 sealed create umbrella/acme/ file
         for id in 0 2 3; do owner $id sealed key --out net/client$id; done"#).succeeds();
-    let winning = sh("client 2 sealed wrap initech/acme/ --about acme/7 150 --sealed-for acme")
+    let wrap = "client 2 sealed wrap initech/acme/ --about acme/7 150";
+    sh("owner 3 sealed recipient >rival; owner 2 sealed add initech/acme/ rival").succeeds();
+    let shared = sh(wrap).succeeds().json();
+    sh("owner 2 sealed remove initech/acme/ umbrella").succeeds();
+    let winning = sh(&format!("{wrap} --sealed-for acme")).succeeds().json();
+    let losing = sh("client 3 sealed wrap umbrella/acme/7/ --about acme/7 918273645")
         .succeeds()
+        .says(&["all recipients of \"umbrella/acme/\""])
         .json();
-    let losing = sh("client 3 sealed wrap umbrella/acme/ --about acme/7 918273645")
-        .succeeds()
-        .says(&["all recipients of \"umbrella/\""])
-        .json();
-    assert_eq!(losing["prefix"], "umbrella/");
+    assert_eq!(losing["prefix"], "umbrella/acme/");
     let bid = |command: &str, rate: &Value| {
         sh(&format!(
             "client {command} invoices '{}'",
@@ -39,6 +41,9 @@ fn one_of_two_bids_is_disclosed_and_an_unwrapped_one_is_not_sent() {
     bid("3 call --sealed-for globex", &losing).exits(3).says(&["also sealed for [\"acme\"]"]);
     bid("3 call --sealed-for acme", &losing).succeeds();
     bid("3 call --receipt refused", &winning).exits(4);
+    bid("2 call --sealed-for acme", &shared).exits(3).says(&["others may read it"]);
+    // This generation removes nobody, so the envelope from before it still passes.
+    sh("owner 2 sealed add initech/acme/ file").succeeds();
     bid("2 call --sealed-for acme", &winning).succeeds();
 
     let disclose = |client, more| {
@@ -46,10 +51,13 @@ fn one_of_two_bids_is_disclosed_and_an_unwrapped_one_is_not_sent() {
             "client {client} receipt get invoices/inv/rows/acme/7 --disclose --out - {more}"
         ))
     };
-    disclose(0, "").exits(3).says(&["--by \"initech\" --about \"acme/7\", or"]);
+    disclose(0, "").exits(3).says(&["--by 'initech' --about 'acme/7', or"]);
     disclose(3, "--by initech").exits(3).says(&["cannot decrypt"]);
     let written = disclose(0, "--by initech").succeeds().json();
     let row = sh("client 0 get invoices/inv/rows/acme/7 --proof row --disclose --by initech >/dev/null; cat row").succeeds().json();
+    let (open, close) = ("[".repeat(1_500), "]".repeat(1_500));
+    let deep = sh(&format!("{{ client 0 put deep '[{winning},{open}{close}]'; client 0 get deep --proof deep --disclose; }} >/dev/null; cat deep"))
+        .succeeds().says(&["by \"initech\" about \"acme/7\""]).json();
     let with = |file: &Value, field: &str, value: Value| {
         let mut altered = file.clone();
         altered[field] = value;
@@ -64,6 +72,7 @@ fn one_of_two_bids_is_disclosed_and_an_unwrapped_one_is_not_sent() {
         ("false-input-of-a-row", with(&row, "key", "".into())),
         ("false-refused-call", with(&input, "proof", sh("cat refused").json())),
         ("true-write", written),
+        ("true-beside-a-deep-part", deep),
         ("true-row", row),
         ("true-input", input),
     ] {

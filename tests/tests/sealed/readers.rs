@@ -35,6 +35,18 @@ fn a_writer_that_names_its_readers_sends_nothing_to_others() {
         .exits(3)
         .says(&["every organization"]);
 
+    sh(r"printf 'k,v\ndeal/1,the-secret\ndeals/2,x\n' | client 0 import - --layout csv --batch 1 --sealed-for globex").exits(3).says(&["line 2"]);
+    sh("client 0 put locks/1 '' --sealed-for globex").succeeds();
+    sh("owner 0 put deal/7 the-secret").exits(4).says(&["the role owner"]);
+    let checked =
+        sh("echo deal/1,x >>one.csv; owner 0 import one.csv --columns k,v --dry-run -w json")
+            .succeeds()
+            .json();
+    assert_eq!(
+        json!([checked["permissions_checked"], checked["first_unsealed_key"]]),
+        json!([false, "deal/1"])
+    );
+
     let gateway = spawn(
         &cluster,
         0,

@@ -66,6 +66,8 @@ fn a_new_owner_takes_over_without_its_predecessors_keys_and_needs_an_introductio
         join heir acme; pass owner 0 heir/client.join")
     .succeeds();
     sh("owner 1 sealed create deals/ --take-over").exits(4);
+    sh("owner 1 sealed renew").exits(3).says(&["key 1 of acme, although"]);
+    assert!(sh("owner 1 doctor").exits(5).stdout.contains("acme has replaced the owner"));
     sh("conclave --home heir sealed create deals/ --take-over; conclave --home heir sealed key --out net/client0
         client 0 put deals/2 two; conclave --home heir sealed recipient --next >new").succeeds();
     assert_eq!([0, 1].map(|it| deals(&cluster, it)), ["one two", "one (sealed)"]);

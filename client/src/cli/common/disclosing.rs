@@ -7,6 +7,8 @@ use conclave_client_lib::sealing::Wrapped;
 use conclave_consensus::clients::receipt::AnyReceipt;
 use conclave_crypto::envelope::is_marked;
 
+use crate::cli::output::note;
+
 /// The options that choose among several sealed inputs.
 #[derive(Debug, Default, Args)]
 pub(crate) struct Labels {
@@ -30,7 +32,14 @@ impl Labels {
             let fits =
                 |wanted: &Option<String>, label: &String| wanted.iter().all(|it| it == label);
             let is_meant = |it: &Wrapped| fits(&self.by, &it.by) && fits(&self.about, &it.about);
-            return Ok(client.disclose_input(proof, key, is_meant).await?.to_json());
+            let input = client.disclose_input(proof, key, is_meant).await?;
+            let place =
+                if input.key.is_empty() { "the call that wrote this key" } else { "this value" };
+            note(&format!(
+                "the disclosed envelope is by {:?} about {:?}, in {place}",
+                input.by, input.about
+            ));
+            return Ok(input.to_json());
         }
         if self.by.is_some() || self.about.is_some() {
             let why = "this value is sealed as a whole, so a disclosure reveals all of it; leave out --by and --about if you mean that";

@@ -7,7 +7,7 @@ use conclave_config::genesis::join_file::organization_name;
 /// The readers that a writer has named.
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct SealedFor {
-    /// Sends a value only if it is sealed, and for no others than your organization and this one; repeat it for several
+    /// Sends a value only if it is sealed, and for no others than your organization and this one; repeat it for several. The input of an application needs such an envelope, and its other fields stay public
     #[arg(long = "sealed-for", value_name = "ORGANIZATION", value_parser = organization_name)]
     pub(crate) readers: Vec<String>,
 }

@@ -136,7 +136,10 @@ impl Add {
             naming.iter().try_for_each(|naming| ask::require_version(overview, naming))?;
             if let Some(known) = client.entry_of(key).await? {
                 let limit = limit_of(client, key).await?;
-                return Err(added_before((&known, &limit), role, &prefix, &callable.limit()));
+                let wanted = callable.limit().or(limit_of(client, client.key()).await?);
+                let [limit, wanted] =
+                    [limit, wanted].map(|it| it.filter(|_| known.role != Role::Reader));
+                return Err(added_before((&known, &limit), role, &prefix, &wanted));
             }
             prefixes::oddity(&prefix).iter().for_each(|warning| warn(warning));
             if role != Role::Reader {

@@ -8,7 +8,7 @@ use conclave_consensus::execution::governance::extended::{self, ListedMotion};
 use conclave_consensus::execution::governance::{Deploy, EventPrefixes, Motion, Overview};
 
 use super::{ask, report};
-use crate::cli::output::Failure;
+use crate::cli::output::{Failure, warn};
 
 /// The warnings for a motion, unless the cluster would deny it with a reason that misleads.
 pub(super) async fn of(
@@ -30,6 +30,15 @@ pub(super) async fn of(
         return of_second_reservation(client, application.clone(), prefix.clone()).await;
     }
     Ok(Vec::new())
+}
+
+/// Prints the warnings for all open proposals, since `approve` prints them only as it votes.
+pub(super) async fn warn_of_open(client: &Client, overview: &Overview) {
+    for proposal in &overview.governance.proposals {
+        for effect in of(client, overview, &proposal.motion).await.unwrap_or_default() {
+            warn(&format!("proposal {}: {effect}", report::short(&proposal.id)));
+        }
+    }
 }
 
 /// Names the open upgrades that would undo a configuration.
@@ -85,6 +94,9 @@ async fn of_second_reservation(
     application: String,
     prefix: String,
 ) -> Result<Vec<String>, Failure> {
+    if client.event_prefixes().await?.0.contains_key(&application) {
+        return Ok(Vec::new());
+    }
     let effect = format!(
         "{application} has this prefix already, so the proposal closes {:?} for its events",
         EventPrefixes::beside(&prefix)

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::any_proposal::AnyProposal;
 use super::decision::{Decision, Request, decide};
 use super::taken_over::RowReader;
-use super::{ask, configuring, module_file, recover, report, vote};
+use super::{ask, configuring, consequences, module_file, recover, report, vote};
 use crate::cli::common::receipt_file::ReceiptTo;
 use crate::cli::common::{Common, closing};
 use crate::cli::output::{Failure, Format, print, print_json};
@@ -71,6 +71,9 @@ impl Proposals {
         let client = common.connect()?;
         let read = async {
             let overview = self.read(&client).await?;
+            if !self.ids {
+                consequences::warn_of_open(&client, &overview).await;
+            }
             Ok::<_, Failure>((ask::extended_proposals(&client, &overview).await?, overview))
         };
         let (extended, overview) = closing(&client, read).await?;

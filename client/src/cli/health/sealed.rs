@@ -88,16 +88,21 @@ fn unwanted_reader(
     // Nobody can write under the own prefix of an organization that has left.
     overview.governance.organizations.values().find(|it| holds(it))?;
     let is_expelled = |name: &str| overview.governance.former_names.contains(name);
-    let is_replaced =
-        |it: &&Recipient| (sealer == own || it.organization == own) && seals.has_replaced(it);
+    let has_owner = |it: &Recipient| {
+        overview.governance.is_owner_in(&overview.configuration.members, it.owner, &it.organization)
+    };
+    let is_replaced = |it: &&Recipient| {
+        (sealer == own || it.organization == own) && (seals.has_replaced(it) || !has_owner(it))
+    };
     let (condition, reader) = match generation.recipients().find(|it| is_expelled(&it.organization))
     {
         Some(it) => ("expelled-recipient-reads", format!("{} was expelled, but", it.organization)),
         None => {
             let old = generation.recipients().find(is_replaced)?;
+            let what = if seals.has_replaced(old) { "its" } else { "the owner that made its" };
             (
                 "replaced-key-reads",
-                format!("{} has replaced its key {}, which", old.organization, old.number),
+                format!("{} has replaced {what} key {}, which", old.organization, old.number),
             )
         }
     };

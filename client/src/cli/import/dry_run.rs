@@ -5,6 +5,7 @@ use conclave_client_lib::sealing::Seals;
 use conclave_client_lib::text::{insert_bytes, thousands};
 use conclave_config::ExitCode;
 use conclave_config::home::seals_file::SealsFile;
+use conclave_consensus::common::membership::Role;
 use conclave_consensus::common::version::ClusterVersion;
 use serde_json::{Map, json};
 
@@ -34,9 +35,16 @@ impl Import {
         };
         let (file, options) = (self.file.clone(), reading.clone());
         let samples = run_blocking(move || Input::open(&file)?.check(&options)).await?;
-        if let Some(client) = client {
-            self.check_can_write(client, &samples).await?;
-        }
+        let unchecked = match client {
+            None => Some(
+                "the cluster has not replied to this key; the prefix and the seals are those that this home remembers",
+            ),
+            // Its home still serves to check a file.
+            Some(client) if !is_writer(client).await? => {
+                Some("this home is a reader's or an owner's, and cannot import")
+            }
+            Some(client) => self.check_can_write(client, &samples).await.map(|()| None)?,
+        };
         let (records, source, first) =
             (samples.records, reading.key_source.get(), samples.first.as_deref());
         if common.format(Format::Simple) == Format::Json {
@@ -44,11 +52,14 @@ impl Import {
             object.insert("records".into(), records.into());
             object.insert("imported".into(), 0.into());
             object.insert("key_column".into(), key_column(source));
-            object.insert("permissions_checked".into(), client.is_some().into());
+            object.insert("permissions_checked".into(), unchecked.is_none().into());
             if let Some(key) = first {
                 insert_bytes(&mut object, "first_key", key);
                 object.insert("seal".into(), json!(reading.seals.over(key).map(|it| &it.prefix)));
                 object.insert("recipients".into(), json!(recipients(client, key).await?));
+            }
+            if let Some(key) = samples.by_seal().find(|it| reading.seals.over(it).is_none()) {
+                insert_bytes(&mut object, "first_unsealed_key", key);
             }
             return print_json(&object.into());
         }
@@ -64,11 +75,10 @@ impl Import {
                 String::from_utf8_lossy(key)
             ));
         }
-        note(if client.is_some() {
-            "the permissions were checked: this client may write all these keys"
-        } else {
-            "the permissions were not checked, because the cluster is not reachable; the prefix and the seals are those that this home remembers"
-        });
+        match unchecked {
+            None => note("the permissions were checked: this client may write all these keys"),
+            Some(why) => note(&format!("the permissions were not checked, because {why}")),
+        }
         Ok(())
     }
 
@@ -87,6 +97,12 @@ async fn is_reachable(client: &Client) -> bool {
     let rows = client.status_from_afar(STATUS_TIMEOUT).await.unwrap_or_default();
     let replied = rows.iter().filter(|it| it.replica.status.is_ok()).count();
     replied >= client.genesis().faults().of(rows.len().max(1)).quorum()
+}
+
+async fn is_writer(client: &Client) -> Result<bool, Failure> {
+    let of_genesis = || client.genesis().clients.iter().find(|it| it.key == client.key()).cloned();
+    let entry = client.entry_of(client.key()).await?.or_else(of_genesis);
+    Ok(entry.is_some_and(|it| it.role != Role::Reader))
 }
 
 /// The prefixes of applications and their events.

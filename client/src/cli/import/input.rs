@@ -3,6 +3,7 @@
 
 use conclave_client_lib::sealing::Seals;
 use conclave_config::ExitCode;
+use conclave_consensus::clients::sealing::Withheld;
 use conclave_consensus::common::membership::Limits;
 use conclave_records::{
     KeySource, Layout, Options, ParsedRecord, Record, RecordError, Records, Repeats, Syntax,
@@ -50,6 +51,8 @@ pub(super) struct Reading {
     pub(super) mixed: Arc<AtomicBool>,
     pub(super) limits: Limits,
     pub(super) seals: Arc<Seals>,
+    /// Whether each record must lie under a seal. The progress digest would confirm a guess at one that is withheld later.
+    pub(super) needs_seal: bool,
     /// The prefixes of applications and their events, if a dry run has read them.
     pub(super) closed: Vec<String>,
     /// The most bytes of one key and its value together.
@@ -178,7 +181,16 @@ impl Reading {
             let keeps_key = self.keeps_prefix && found.is_entry && self.keeps_key(&found, pass)?;
             let prefix = if keeps_key { &b""[..] } else { &self.prefix };
             self.check_stays_sealed(&mut found, prefix)?;
-            admit(found, prefix, (&self.limits, &self.seals), self.record_bytes_max)
+            let found = admit(found, prefix, (&self.limits, &self.seals), self.record_bytes_max)?;
+            let Record { line, key, .. } = &found.record;
+            if self.needs_seal && found.is_data && self.seals.over(key).is_none() {
+                let why = Withheld::Unsealed(String::from_utf8_lossy(key).into());
+                return Err(RecordError::new(
+                    *line,
+                    format!("nothing was sent of it, because {why}"),
+                ));
+            }
+            Ok(found)
         }))
     }
 

@@ -313,6 +313,7 @@ impl Import {
             mixed: Arc::default(),
             limits,
             seals,
+            needs_seal: !self.sealed_for.readers.is_empty(),
             closed: Vec::new(),
             record_bytes_max: transaction_bytes_max.saturating_sub(overhead),
         })

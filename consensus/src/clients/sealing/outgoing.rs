@@ -38,12 +38,12 @@ pub enum Withheld {
     Unsealed(String),
     /// The seal over this key has these recipients, which the writer has not named.
     #[error(
-        "{0:?} is also sealed for {1:?}; choose another prefix in `conclave sealed list`, or name each reader with a --sealed-for of its own"
+        "{0:?} is also sealed for {1:?}; choose another prefix or have the seal changed, or else give this command or gateway one --sealed-for for each reader"
     )]
     OtherReaders(String, Vec<String>),
-    /// The envelope for this key was not made with a secret of its seal.
+    /// The envelope for this key has a secret that others than the present recipients of its seal may know.
     #[error(
-        "the envelope for {0:?} was not made for that seal, so its readers are unknown; encrypt the value again"
+        "the envelope for {0:?} was not made for the present recipients of that seal, so others may read it; encrypt the value again"
     )]
     ForeignEnvelope(String),
     /// The writer has named its readers, and an input has no envelope.
@@ -83,6 +83,8 @@ impl Keyring {
         }
         let Some(readers) = readers else { return Ok(()) };
         match bytes {
+            // The key of a lock has no value that it could publish.
+            Outgoing::Put(_, []) => Ok(()),
             Outgoing::Put(key, value) => self.check_readers(key, secret_of(value), readers),
             Outgoing::Examined(Examined { keys, value: Some(value) })
                 if secret_of(value).is_none() =>
@@ -151,12 +153,18 @@ impl Keyring {
         if !others.is_empty() && !mistake!("any-seal-suits-the-readers") {
             return Err(Withheld::OtherReaders(text(key), Vec::from_iter(others)));
         }
-        if secret.is_some_and(|it| newest.secrets.contains(&it)) {
+        if secret.is_some_and(|it| unshared_secrets(newest).any(|own| *own == it)) {
             Ok(())
         } else {
             Err(Withheld::ForeignEnvelope(text(key)))
         }
     }
+}
+
+/// The secrets that no removed or replaced key has had. The earlier ones among them let a caller retry with its first envelope.
+fn unshared_secrets(newest: &Generation) -> impl Iterator<Item = &Digest> {
+    let last_shared = newest.former_keys.iter().map(|it| it.generation).max().unwrap_or(0);
+    newest.secrets.iter().rev().take(newest.number.saturating_sub(last_shared) as usize)
 }
 
 fn secret_of(value: &[u8]) -> Option<Digest> {

@@ -4,7 +4,7 @@ use clap::{ArgGroup, Args};
 use conclave_client_lib::client::Client;
 use conclave_client_lib::sealing::{Draft, Recipient, SealChange, Seals};
 use conclave_config::genesis::join_file;
-use conclave_consensus::execution::governance::Denial;
+use conclave_consensus::execution::governance::{Denial, Overview};
 use serde_json::{Value, json};
 
 use super::continuing::Earlier;
@@ -129,7 +129,7 @@ impl Renew {
             .filter(|it| state.is_owner_in(voters, client.key(), &it.organization))
         {
             if let Err(error) =
-                self.renew(client, (&seal.prefix, &seals), &mut renewed, common).await
+                self.renew(client, (&seal.prefix, &seals, &overview), &mut renewed, common).await
             {
                 failure.replace(error).inspect(|earlier| warn(&earlier.message));
             }
@@ -142,11 +142,11 @@ impl Renew {
         failure.map_or(Ok(()), Err)
     }
 
-    /// Fails if a replaced key can still read the prefix afterwards.
+    /// Fails if a replaced key, or that of a replaced owner, can still read the prefix afterwards.
     async fn renew(
         &self,
         client: &Client,
-        (prefix, seals): (&str, &Seals),
+        (prefix, seals, overview): (&str, &Seals, &Overview),
         renewed: &mut Vec<Value>,
         common: &Common,
     ) -> Result<(), Failure> {
@@ -158,9 +158,13 @@ impl Renew {
         {
             renewed.push(apply(client, &draft, self.dry_run, common).await?);
         }
-        draft.recipients().find(|it| seals.has_replaced(it)).map_or(Ok(()), |old| {
+        let Overview { governance, configuration, .. } = overview;
+        let has_owner = |it: &Recipient| {
+            governance.is_owner_in(&configuration.members, it.owner, &it.organization)
+        };
+        draft.recipients().find(|it| seals.has_replaced(it) || !has_owner(it)).map_or(Ok(()), |old| {
             Err(Failure::invalid(format!(
-                "{prefix:?} is still sealed for the replaced {}, whose signer has published no successor; ask for the new recipient file, and give it to `conclave sealed add`",
+                "{prefix:?} is still sealed for {}, although that key or its owner was replaced; ask for the new recipient file, and give it to `conclave sealed add`",
                 named(old)
             )))
         })

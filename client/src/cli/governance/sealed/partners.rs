@@ -67,7 +67,7 @@ impl Partners {
             return Ok(());
         };
         Err(Failure::invalid(format!(
-            "{} is the recipient file of {organization:?}, {why}, so nothing was sent; ask for the right file, or name {organization:?} with --for if it may read the prefix",
+            "{} is the recipient file of {organization:?}, {why}, so nothing was sent; ask for the right file, or name {organization:?} with a --for of its own if it may read the prefix",
             path.display()
         )))
     }
