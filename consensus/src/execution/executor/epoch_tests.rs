@@ -169,6 +169,7 @@ fn execution_continues_on_an_installed_state_and_older_blocks_are_filled_in() {
         filled.push(height.0);
     }
     assert_eq!(filled, [8, 7, 6, 5, 4, 3], "2 and 1 were there before");
+    assert_eq!(storage.unsynced(), 0, "a complete ledger is on the disk");
     let verified = ledger::verify(&*storage, &genesis(), &|_, _| Ok(())).unwrap();
     assert_eq!((verified.first, verified.blocks_checked), (Sequence(1), 9));
     assert!(verified.ok(), "{verified:?}");

@@ -200,12 +200,15 @@ impl<S: Storage> LedgerHandle<S> {
         write.put(Table::Bodies, height_key(height), batch.bytes());
         write.put(Table::Commits, height_key(height), certificate.clone());
         first.lowest = self.reached_below(filled)?;
-        if first.lowest == self.floor()? {
+        let durability = if first.lowest == self.floor()? {
             write.delete(Table::Meta, META_FIRST);
+            // The replica now reports a complete ledger, so operators may export it, or delete another copy.
+            Durability::Synced
         } else {
             write.put(Table::Meta, META_FIRST, wire::encode(&first));
-        }
-        self.storage().write(write, Durability::Buffered)?;
+            Durability::Buffered
+        };
+        self.storage().write(write, durability)?;
         Ok(())
     }
 
