@@ -9,7 +9,16 @@ docs/reference/formats.md.
 from .contents import contents
 from .demands import Demand
 from .errors import GenesisError, NotProvenError, UnknownSignerError
-from .facts import Application, Disclosed, DisclosedInput, Entry, Proven, ProvenRequest, ProvenToken, ProvenValue
+from .facts import (
+    Application,
+    Disclosed,
+    DisclosedInput,
+    Entry,
+    Proven,
+    ProvenRequest,
+    ProvenToken,
+    ProvenValue,
+)
 from .genesis import Genesis
 from .verify import verify_receipt, verify_token
 
