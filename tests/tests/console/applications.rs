@@ -46,6 +46,7 @@ fn a_configuration_is_approved_and_the_newest_events_are_shown() {
     browser.inspect("applications-events");
 
     let bid = r#"client 1 call invoices '{"accept":["acme/7"]}'; join desk initech
+        pass organization initech --prefix initech/
         owner 2 clients add desk/client.join --role writer --prefix initech/ --calls invoices
         owner 0 sealed recipient >file; owner 2 sealed create initech/acme/ file
         owner 0 sealed key --out net/client0; owner 2 sealed key --out desk

@@ -12,7 +12,9 @@ use conclave_crypto::PublicKey;
 use std::collections::BTreeSet;
 
 use super::ask;
-use crate::cli::output::{Failure, note, warn};
+use crate::cli::output::{Failure, warn};
+
+const UNLIMITED: &str = "this client may call every application for its whole organization; --calls or --no-calls would limit it";
 
 /// The applications of a client; `None` if it may call all.
 pub(super) type Limit = Option<BTreeSet<String>>;
@@ -33,18 +35,23 @@ impl Callable {
         (self.no_calls || !self.calls.is_empty()).then(|| self.calls.iter().cloned().collect())
     }
 
-    /// Refuses a limit that the cluster would deny. Without a limit, it says what the new client may call.
-    pub(super) async fn check(&self, client: &Client, overview: &Overview) -> Result<(), Failure> {
+    /// Refuses a limit that the cluster would deny. Without a limit, it returns a note on what the new client may call.
+    pub(super) async fn check(
+        &self,
+        client: &Client,
+        overview: &Overview,
+    ) -> Result<Option<String>, Failure> {
         let own = limit_of(client, client.key()).await?;
         let Some(names) = self.limit() else {
-            if own.is_some() {
-                note(&format!("this client may call {}, like this admin", in_words(own.as_ref())));
-            } else if overview.configuration.has(ClusterVersion::FIFTH) {
-                note(
-                    "this client may call every application for its whole organization; --calls or --no-calls would limit it",
-                );
-            }
-            return Ok(());
+            return Ok(match own {
+                Some(_) => Some(format!(
+                    "this client may call {}, like this admin",
+                    in_words(own.as_ref())
+                )),
+                None => {
+                    overview.configuration.has(ClusterVersion::FIFTH).then(|| UNLIMITED.to_owned())
+                }
+            });
         };
         ask::require(overview, ClusterVersion::FIFTH, "a limit on calls")?;
         if names.len() > CALLABLE_MAX {
@@ -64,7 +71,7 @@ impl Callable {
                 "there is no application {name} yet; `conclave applications` lists them"
             ));
         }
-        Ok(())
+        Ok(None)
     }
 }
 

@@ -21,7 +21,7 @@ use super::decision::{Decision, decide};
 use super::{ask, prefixes, repeated};
 use crate::cli::common::receipt_file::ReceiptTo;
 use crate::cli::common::{Common, closing};
-use crate::cli::output::{Failure, Format, Table, print_json, warn};
+use crate::cli::output::{Failure, Format, Table, note, print_json, warn};
 
 const ROLES: [Role; 3] = [Role::Admin, Role::Writer, Role::Reader];
 /// The digits of the key that added a client, in a table.
@@ -132,6 +132,7 @@ impl Add {
         let (key, name) =
             (join.value.key, name.as_deref().map(join_file::client_name).transpose()?);
         let naming = name.map(|name| Operation::NameClient { key, name });
+        let mut remark = None;
         decide(common, &receipt, async |client, overview| {
             naming.iter().try_for_each(|naming| ask::require_version(overview, naming))?;
             if let Some(known) = client.entry_of(key).await? {
@@ -143,7 +144,7 @@ impl Add {
             }
             prefixes::oddity(&prefix).iter().for_each(|warning| warn(warning));
             if role != Role::Reader {
-                callable.check(client, overview).await?;
+                remark = callable.check(client, overview).await?;
                 if let Some(names) = callable.limit() {
                     return Ok(Decision::of_limited(LimitedClient::new(
                         join,
@@ -156,6 +157,7 @@ impl Add {
             Ok(Decision::of(Operation::AddClient { join, role, prefix }))
         })
         .await?;
+        remark.iter().for_each(|remark| note(remark));
         if let Some(naming) = naming {
             let client = common.connect()?;
             closing(&client, ask::send(&client, &naming)).await.map_err(|failure| {
