@@ -10,6 +10,7 @@ pub use crate::agreement::evidence::Evidence;
 pub use crate::agreement::verifier::Verifier;
 
 use super::links::Links;
+use super::lost_journals::{EchoOrder, EchoRefusal, EchoState};
 use crate::common::dispute::Dispute;
 use crate::common::in_flight::Payload;
 use crate::common::membership::{Member, Membership};
@@ -652,6 +653,14 @@ pub trait Engine: Send + fmt::Display {
 
     /// Drops the waiting requests of a session that has no connection to this replica any more.
     fn abandon_session(&mut self, _client: ClientId, _session: SessionId) {}
+
+    /// Takes the operator's order to echo the survivors, and says how far it has come. Its effects follow with later inputs.
+    ///
+    /// # Errors
+    /// Why this replica does not echo.
+    fn order_echo(&mut self, _order: &EchoOrder) -> Result<EchoState, EchoRefusal> {
+        Err(EchoRefusal::Unsupported)
+    }
 
     /// Decodes a peer's message and verifies the signatures of replicas in it; no other function turns a peer's bytes
     /// into a message. Runs on a pool of threads.

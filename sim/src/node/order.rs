@@ -8,6 +8,7 @@ use conclave_consensus::agreement::engine::{
     After, Committed, DecodeContext, Effect, Engine, EngineStatus, Input, Record, Reject,
 };
 use conclave_consensus::agreement::links::Links;
+use conclave_consensus::agreement::lost_journals::{EchoOrder, EchoRefusal, EchoState};
 use conclave_consensus::agreement::replica::JournalWrite;
 use conclave_consensus::common::membership::{Member, Membership};
 use conclave_consensus::common::types::{ClientId, ReplicaId, SessionId};
@@ -111,6 +112,10 @@ impl<E: Engine> Engine for Counted<E> {
 
     fn observe_links(&mut self, links: &dyn Links) {
         self.engine.observe_links(links);
+    }
+
+    fn order_echo(&mut self, order: &EchoOrder) -> Result<EchoState, EchoRefusal> {
+        self.engine.order_echo(order)
     }
 
     fn abandon_session(&mut self, client: ClientId, session: SessionId) {

@@ -26,12 +26,12 @@ const AWAITING_MAX: usize = 8;
 #[derive(Default)]
 pub(crate) struct Checkpoints {
     /// CHECKPOINTs of heights in (h, h+L], one per height and sender.
-    votes: BTreeMap<Sequence, BTreeMap<ReplicaId, Signed<CheckpointVote>>>,
+    pub(super) votes: BTreeMap<Sequence, BTreeMap<ReplicaId, Signed<CheckpointVote>>>,
     /// The newest CHECKPOINT of each member, also after its height became stable: from it a peer whose disk was rolled
     /// back learns how far its ledger had come.
     newest: BTreeMap<ReplicaId, Signed<CheckpointVote>>,
     /// Checkpoints of this replica's ledger above the last one for which [`Effect::Stable`] was emitted.
-    own: BTreeMap<Sequence, Checkpoint>,
+    pub(super) own: BTreeMap<Sequence, Checkpoint>,
     /// The proof of h; none at the epoch's base.
     pub(crate) stable: Option<Arc<CheckpointCertificate>>,
     awaiting: BTreeMap<Sequence, Arc<CheckpointCertificate>>,
@@ -76,7 +76,7 @@ impl Checkpoints {
         Some((own, differing.map(|(member, _)| *member).collect()))
     }
 
-    fn keep(&mut self, member: ReplicaId, vote: Signed<CheckpointVote>) {
+    pub(super) fn keep(&mut self, member: ReplicaId, vote: Signed<CheckpointVote>) {
         let height = vote.value.checkpoint.height;
         let newest = self.newest.get(&member);
         if newest.is_none_or(|known| known.value.checkpoint.height <= height) {
@@ -200,7 +200,7 @@ impl<E: Hooks> Core<E> {
     }
 
     /// OSDI'99 §4.3: a quorum of equal CHECKPOINTs is the proof of a stable checkpoint.
-    fn count_checkpoints(engine: &mut E, height: Sequence) {
+    pub(super) fn count_checkpoints(engine: &mut E, height: Sequence) {
         let quorum = checkpoints_needed(&engine.core().membership);
         let Some(votes) = engine.core().checkpoints.votes.get(&height) else { return };
         let agreeing = votes.values().map(|vote| &vote.value.checkpoint).find(|checkpoint| {
