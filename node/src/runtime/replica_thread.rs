@@ -6,6 +6,7 @@
 use super::block_times::BlockTimes;
 use super::clocks::Clocks;
 use super::delays::Delays;
+use super::echo_orders::EchoOrders;
 use super::executor_thread::Task;
 use super::inbox::{Inbox, Source};
 use super::lease::Lease;
@@ -67,6 +68,7 @@ pub(crate) struct ReplicaThread<E: Engine> {
     pub(crate) times: BlockTimes,
     pub(crate) own_proposals: OwnProposals,
     pub clocks: Arc<Clocks>,
+    pub echo_orders: Arc<EchoOrders>,
     pub lost_entries: Arc<Mutex<BTreeSet<ReplicaId>>>,
     /// Whether a ledger that differs halts this replica, and is not replaced.
     pub is_independent: bool,
@@ -142,6 +144,7 @@ impl<E: Engine + 'static> ReplicaThread<E> {
         if tick {
             self.show();
             self.host.observe_links(&self.mesh);
+            self.echo_orders.serve(|order| self.host.order_echo(order));
         }
         let clock = self.lease.clock;
         self.host.step(tick.then_some(|| (clock.now_ms(), self.clocks.for_blocks())));
