@@ -634,6 +634,9 @@ impl EngineStatus {
     }
 }
 
+/// Returns the hash of the ledger's header at a height, if it can be read.
+pub type HeaderLookup<'a> = dyn Fn(Sequence) -> Option<Digest> + 'a;
+
 /// An agreement protocol.
 pub trait Engine: Send + fmt::Display {
     /// A peer's message, verified.
@@ -650,6 +653,10 @@ pub trait Engine: Send + fmt::Display {
     /// Looks at the connections to the peers. The caller does this before each [`Input::Tick`]; if it never does, the engine
     /// assumes that all peers are connected and all frames acknowledged.
     fn observe_links(&mut self, _links: &dyn Links) {}
+
+    /// Compares the ledger with the certificates that the engine knows. The caller does this before each [`Input::Tick`], whose
+    /// effects report a difference.
+    fn compare_headers(&mut self, _header_at: &HeaderLookup<'_>) {}
 
     /// Drops the waiting requests of a session that has no connection to this replica any more.
     fn abandon_session(&mut self, _client: ClientId, _session: SessionId) {}

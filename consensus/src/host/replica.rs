@@ -11,6 +11,8 @@ use crate::common::join::Join;
 use crate::common::message::{Batch, EpochEnd, SignedRequest};
 use crate::common::roster::Roster;
 use crate::common::types::{ClientId, ReplicaId, Sequence, SessionId, Timestamp};
+use crate::execution::ledger::LedgerHandle;
+use crate::execution::storage::Storage;
 use conclave_crypto::signature::Signed;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -211,6 +213,14 @@ impl<E: Engine> ReplicaHost<E> {
     /// Shows the engine its connections. The caller does this before each step in which a tick is due.
     pub fn observe_links(&mut self, links: &dyn Links) {
         self.replica.engine_mut().observe_links(links);
+    }
+
+    /// Shows the engine the ledger's headers. The caller does this before each step in which a tick is due.
+    pub fn compare_headers<S: Storage>(&mut self, ledger: &LedgerHandle<S>) {
+        // The ledger's owner reports a storage that fails.
+        self.replica
+            .engine_mut()
+            .compare_headers(&|height| Some(ledger.header(height).ok()??.hash()));
     }
 
     /// Gives the engine the operator's order to echo the survivors.

@@ -20,11 +20,13 @@ use super::watchdog::Watchdog;
 use super::{Ended, Failure};
 use crate::journal::JournalThread;
 use crate::metrics::{Metrics, gauge, set_total};
+use crate::storage::RocksStorage;
 use crate::transport::{Class, ConnectionId, PeerMeshHandle};
 use conclave_consensus::agreement::engine::{
     Engine, EngineStatus, Input, ReplicaRole, Suspicion, To,
 };
 use conclave_consensus::common::types::ReplicaId;
+use conclave_consensus::execution::ledger::LedgerHandle;
 use conclave_consensus::host::{
     BackgroundTask, IngressHost, LedgerTask, ReplicaEvent, ReplicaHost, ReplicaOutput,
 };
@@ -54,6 +56,7 @@ pub(crate) struct ReplicaThread<E: Engine> {
     pub directory: Arc<PeerDirectory>,
     pub members: Arc<Members>,
     pub journal: JournalThread,
+    pub ledger: LedgerHandle<RocksStorage>,
     pub executor: Arc<Inbox<Task>>,
     pub background: Arc<Inbox<BackgroundTask>>,
     pub metrics: Arc<Metrics>,
@@ -144,6 +147,7 @@ impl<E: Engine + 'static> ReplicaThread<E> {
         if tick {
             self.show();
             self.host.observe_links(&self.mesh);
+            self.host.compare_headers(&self.ledger);
             self.echo_orders.serve(|order| self.host.order_echo(order));
         }
         let clock = self.lease.clock;

@@ -248,6 +248,7 @@ pub(super) fn replica_thread<E: Engine + 'static>(
         clocks: shared.clocks.clone(),
         lost_entries: shared.lost_entries.clone(),
         echo_orders: shared.echo_orders.clone(),
+        ledger: executor.ledger.executor().reader(),
         is_independent: shared.is_independent,
         helped: false,
         busy_at: Instant::now(),

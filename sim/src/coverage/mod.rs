@@ -62,6 +62,7 @@ pub const MARKS: &[Mark] = &[
     required("a watch is compacted", "Coordination"),
     required("a liar's feed is found out", "Coordination"),
     required("votes end a lease", "Coordination"),
+    rare("a header differs from a certified one", "Recovery"),
     rare("a start finds a block that no process has reported", "Recovery"),
     required("too many journals are lost", "Lost journals"),
     required("all replicas have rejoined after too many lost journals", "Lost journals"),

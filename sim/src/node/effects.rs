@@ -140,6 +140,7 @@ impl<E: Simulated> Node<E> {
         if tick_due {
             process.links.tick(fabric, self.id);
             process.replica.observe_links(&process.links);
+            process.replica.compare_headers(&process.reader);
         }
         process.replica.step(tick_due.then_some(|| clocks));
         if tick_due {

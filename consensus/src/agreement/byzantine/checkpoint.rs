@@ -34,7 +34,10 @@ pub(crate) struct Checkpoints {
     pub(super) own: BTreeMap<Sequence, Checkpoint>,
     /// The proof of h; none at the epoch's base.
     pub(crate) stable: Option<Arc<CheckpointCertificate>>,
-    awaiting: BTreeMap<Sequence, Arc<CheckpointCertificate>>,
+    pub(super) awaiting: BTreeMap<Sequence, Arc<CheckpointCertificate>>,
+    /// The highest header that was looked up for a certificate, and when the next lookup may follow.
+    pub(super) compared: Sequence,
+    pub(super) lookup_due_ms: u64,
     /// The newest checkpoint of this replica's ledger.
     pub(super) last: Sequence,
     /// When this replica last proposed an empty batch that asks for a checkpoint.
@@ -100,6 +103,7 @@ impl Checkpoints {
     /// Takes the checkpoint of an installed state as the ledger's only one.
     fn install(&mut self, certificate: Arc<CheckpointCertificate>) {
         let height = certificate.checkpoint.height;
+        self.compared = height;
         self.own = [(height, certificate.checkpoint.clone())].into();
         // The ledger never reports the lower checkpoints. Their certificates would crowd out all but the newest, and a
         // ledger that stays behind would never truncate its journal.
@@ -286,10 +290,15 @@ impl<E: Hooks> Core<E> {
                 self.out.push(Effect::Stable(certificate));
             } else if !self.checkpoints.diverged {
                 reached!("the ledger differs from a stable checkpoint");
-                self.checkpoints.diverged = true;
-                self.out.push(Effect::Diverged(certificate));
+                self.diverge(certificate);
             }
         }
+    }
+
+    /// Reports that the ledger differs from this certificate, and hands it no further batch.
+    pub(super) fn diverge(&mut self, certificate: CheckpointCertificate) {
+        self.checkpoints.diverged = true;
+        self.out.push(Effect::Diverged(certificate));
     }
 
     /// Asks for the state of the stable checkpoint if too many blocks lead to it. If the ledger is empty, more than one

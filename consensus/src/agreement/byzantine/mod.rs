@@ -8,6 +8,7 @@
 //! |---------------------------|---------------------------------------------------------------------------|
 //! | `deliver`                 | decided batches, in order, for the ledger                                 |
 //! | `checkpoint`              | OSDI'99 §4.3 CHECKPOINT, stable certificates, the window, when to fetch a state |
+//! | `forks`                   | certified headers at heights that are not checkpoints here                |
 //! | `dispute`                 | CHECKPOINTs of f+1 voters that differ from the own ledger                 |
 //! | `catch_up`, `fetching`    | STATUS, what replicas that are behind are sent and ask for                |
 //! | `patience`                | whether fetches wait for the bytes that are arriving                      |
@@ -35,6 +36,7 @@ mod early;
 mod echo;
 mod epoch;
 mod fetching;
+mod forks;
 mod learned_timeout;
 mod left_behind;
 pub mod message;

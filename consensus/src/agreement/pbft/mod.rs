@@ -64,8 +64,8 @@ use self::view_change::ViewChanges;
 use crate::agreement::byzantine::{self, Core, DUE_ROUNDS_MAX};
 use crate::agreement::checkpoint_lag::CheckpointLag;
 use crate::agreement::engine::{
-    Committed, DecodeContext, Effect, Engine, EngineStatus, Input, Record, Reject, ReplicaRole,
-    SlotStep, StepKind, ViewStep,
+    Committed, DecodeContext, Effect, Engine, EngineStatus, HeaderLookup, Input, Record, Reject,
+    ReplicaRole, SlotStep, StepKind, ViewStep,
 };
 use crate::agreement::links::Links;
 use crate::agreement::lost_journals::{EchoOrder, EchoRefusal, EchoState};
@@ -297,6 +297,10 @@ impl Engine for Pbft {
 
     fn observe_links(&mut self, links: &dyn Links) {
         self.core.observe_links(links, &mut self.pace);
+    }
+
+    fn compare_headers(&mut self, header_at: &HeaderLookup<'_>) {
+        self.core.compare_headers(header_at);
     }
 
     fn order_echo(&mut self, order: &EchoOrder) -> Result<EchoState, EchoRefusal> {

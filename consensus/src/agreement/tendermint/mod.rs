@@ -48,8 +48,8 @@ use crate::agreement::byzantine::message::Shared;
 use crate::agreement::byzantine::{Core, DUE_ROUNDS_MAX, Due, epoch_end_record};
 use crate::agreement::checkpoint_lag::CheckpointLag;
 use crate::agreement::engine::{
-    Committed, DecodeContext, Effect, Engine, EngineStatus, Input, Record, Reject, ReplicaRole,
-    SlotStep, StepKind, Suspicion,
+    Committed, DecodeContext, Effect, Engine, EngineStatus, HeaderLookup, Input, Record, Reject,
+    ReplicaRole, SlotStep, StepKind, Suspicion,
 };
 use crate::agreement::links::Links;
 use crate::agreement::lost_journals::{EchoOrder, EchoRefusal, EchoState};
@@ -217,6 +217,10 @@ impl Engine for Tendermint {
 
     fn observe_links(&mut self, links: &dyn Links) {
         self.core.observe_links(links, &mut self.pace);
+    }
+
+    fn compare_headers(&mut self, header_at: &HeaderLookup<'_>) {
+        self.core.compare_headers(header_at);
     }
 
     fn order_echo(&mut self, order: &EchoOrder) -> Result<EchoState, EchoRefusal> {
