@@ -7,7 +7,7 @@ use conclave_consensus::execution::applications::{Advice, Failure, Inquiry, Kind
 use conclave_consensus::execution::governance::{DeployRun, Operation, Reply};
 use std::time::Instant;
 
-use crate::applications::reason_with;
+use crate::applications::{input_of, reason_with};
 use crate::client::Client;
 use crate::error::ClientError;
 use crate::governing::GovernError;
@@ -78,11 +78,4 @@ impl Client {
         }
         Advice::None
     }
-}
-
-/// The input that a request of this kind has.
-#[doc(hidden)]
-#[must_use]
-pub fn input_of(kind: Kind) -> Input {
-    if kind == Kind::Call { Input::Call } else { Input::Query }
 }

@@ -16,7 +16,7 @@
 
 pub use conclave_consensus::execution::applications::DryRun;
 
-use conclave_application::{Application, Json};
+use conclave_application::{Application, Input, Json};
 use conclave_config::ExitCode;
 use conclave_consensus::clients::client::client_core::Proven;
 use conclave_consensus::clients::client::client_session::Proof;
@@ -31,7 +31,6 @@ use conclave_consensus::execution::sessions::RequestPosition;
 use serde::de::IgnoredAny;
 use std::time::{Duration, Instant};
 
-use crate::advice::input_of;
 use crate::client::Client;
 use crate::dry_run::now;
 use crate::error::ClientError;
@@ -305,4 +304,11 @@ fn encode(input: &impl Json) -> Result<String, ClientError> {
     serde_json::to_string(input).map_err(|error| {
         ClientError::Invalid(format!("the request cannot be written as JSON: {error}"))
     })
+}
+
+/// The input that a request of this kind has.
+#[doc(hidden)]
+#[must_use]
+pub fn input_of(kind: Kind) -> Input {
+    if kind == Kind::Call { Input::Call } else { Input::Query }
 }

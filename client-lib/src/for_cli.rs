@@ -3,7 +3,7 @@
 //! They are public only because the command line is another crate. Like all items that are marked `#[doc(hidden)]`, they
 //! are not part of the library's interface, and any release may change them.
 
-pub use crate::advice::input_of;
+pub use crate::applications::input_of;
 pub use crate::browse::receipts::BEFORE_VERSION_3;
 pub use crate::dry_run::check_unopened;
 pub use crate::idempotent::check_idempotency_key;

@@ -94,7 +94,7 @@ fn an_invalid_consent_changes_nothing() {
     let not_a_join_file = cluster.genesis().to_string_lossy().into_owned();
     for (words, says) in [
         (&["1"][..], "cannot switch"),
-        (&["5"], "its newest is 4"),
+        (&["6"], "its newest is 5"),
         (&["2", "--leave-behind", "0"], "not one of the other voters"),
         (&["2", "--leave-behind", "9"], "not one of the other voters"),
         (&["2", "--leave-behind", "1,2"], "at most 1"),
