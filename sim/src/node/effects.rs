@@ -439,9 +439,9 @@ impl<E: Simulated> Node<E> {
         if let Some(process) = self.process.as_ref().filter(|it| it.is_rejoining())
             && let Some(members) = members
             && let Some(signed) = signatures::of(message, ReplicaId(replica), members)
-            // It may pass on a NEW-VIEW or VIEW-CHANGE that it signed before the loss.
+            // It may pass on messages that it signed before the loss.
             && matches!(to, To::Others)
-            && !matches!(message, Message::Proposed(_))
+            && !matches!(message, Message::Proposed(_) | Message::NewView(_))
             && signed.epoch == members.epoch.0
         {
             let height = process.ledger.executor().height();

@@ -35,7 +35,7 @@ pub(crate) fn verdict(rows: &[DetailedStatus], faults: Faults) -> Result<(), Fai
     let lost = |with_silent| {
         let lost = rows
             .iter()
-            .filter(|row| row.replica.status.as_ref().map_or(with_silent, has_forgotten));
+            .filter(|row| row.replica.status.as_deref().map_or(with_silent, has_forgotten));
         Vec::from_iter(lost.map(|row| row.replica.member.id.to_string()))
     };
     let working = answers().filter(|status| status.engine.normal).count();
