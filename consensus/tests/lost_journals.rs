@@ -1,11 +1,15 @@
 //! Replicas 2 and 3 lose their journals, and 2 echoes the survivors.
 
 use crate::common::cluster::{Cluster, Clustered, PbftCluster};
+use crate::common::fixture::replica_key;
+use conclave_consensus::agreement::engine::Engine as _;
 use conclave_consensus::agreement::lost_journals::{EchoOrder, EchoRefusal, EchoState};
 use conclave_consensus::agreement::pbft::message::Message;
+use conclave_consensus::agreement::statements::certificate::{Statement, Vote};
 use conclave_consensus::agreement::tendermint::Tendermint;
 use conclave_consensus::agreement::tendermint::message::Message as RoundMessage;
-use conclave_consensus::common::types::ReplicaId;
+use conclave_consensus::common::message::kind;
+use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, View};
 
 fn order<E: Clustered>(
     cluster: &mut Cluster<E>,
@@ -34,6 +38,7 @@ fn keeps_a_block_that_only_one_journal_holds<E: Clustered>(
     cluster.filter = None;
     (0..2).for_each(|id| cluster.start(id));
     wipe(&mut cluster, 2, 1);
+    cluster.start(2);
     cluster.run_ms(5_000);
     assert_eq!(cluster.executed(1), 0, "nothing is decided without the order");
     order(&mut cluster, 2, &[2, 3]).expect("the list is right");
@@ -62,16 +67,47 @@ fn tendermint_keeps_a_block_that_only_one_journal_holds() {
 }
 
 #[test]
+fn an_opening_does_not_help_a_liar_to_lead_a_survivor_into_a_far_round() {
+    let mut cluster = Cluster::<Tendermint>::new(4, 1);
+    cluster.run_ms(200);
+    (2..4).for_each(|id| cluster.kill(id));
+    cluster.wipe(2, 1);
+    cluster.start(2);
+    cluster.run_ms(5_000);
+    let statement = Statement {
+        epoch: Epoch(0),
+        view: View(1 << 40),
+        sequence: Sequence(1),
+        digest: Statement::NIL,
+    };
+    let vote = Vote::sign(statement, kind::PREPARE, &replica_key(1), &cluster.cluster());
+    cluster.send_all(1, &RoundMessage::Prevote(vote));
+    order(&mut cluster, 2, &[2, 3]).expect("the list is right");
+    cluster.run_until("the survivor follows the opening", |it| it.engine(0).status().view > 0);
+    assert_eq!(cluster.engine(0).status().view, 66);
+}
+
+#[test]
 fn a_list_that_does_not_fit_is_refused_and_nothing_is_signed() {
     let mut cluster = PbftCluster::new(4, 1);
     cluster.run_ms(200);
     // The survivors never hear a Rejoin, so that replica 2 stays without its journal.
     cluster.filter = Some(Box::new(|_, from, to, message| {
-        assert!(from != 2 || !matches!(message, Message::ViewChange(_) | Message::Prepare(_)));
+        assert!(
+            from != 2
+                || !matches!(
+                    message,
+                    Message::ViewChange(_)
+                        | Message::Prepare(_)
+                        | Message::Commit(_)
+                        | Message::Checkpoint(_)
+                )
+        );
         to == 2 || !matches!(message, Message::Rejoin(_))
     }));
     cluster.kill(2);
     cluster.wipe(2, 1);
+    cluster.start(2);
     cluster.run_ms(2_000);
     let id = ReplicaId;
     assert_eq!(order(&mut cluster, 0, &[2, 3]), Err(EchoRefusal::HasJournal));
@@ -91,6 +127,7 @@ fn a_list_that_does_not_fit_is_refused_and_nothing_is_signed() {
     order(&mut cluster, 2, &[2, 3]).expect("the list seems right");
     cluster.kill(1);
     cluster.wipe(1, 2);
+    cluster.start(1);
     cluster.run_ms(5_000);
     assert_eq!(order(&mut cluster, 2, &[2, 3]), Err(EchoRefusal::Outdated));
 }

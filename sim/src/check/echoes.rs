@@ -55,7 +55,7 @@ impl Check for Echoes {
                 let lowest = self.reported.entry((replica, from)).or_insert(report.decided);
                 *lowest = report.decided.min(*lowest);
             }
-            Fact::Echoed { replica, signed, message, members, height } => {
+            Fact::Echoed { replica, signed, message, members, height, .. } => {
                 let judged = self.judge(replica, (signed, message), (members, height), roles);
                 return judged.map_err(|what| format!("r{replica} signs {message} {what}"));
             }

@@ -116,6 +116,7 @@ pub enum Fact<'a> {
     /// A rejoining replica, whose ledger has this height, signed a message in the epoch of these members.
     Echoed {
         replica: u16,
+        key: PublicKey,
         signed: SignedSlot,
         message: &'a PbftMessage,
         members: &'a Membership,

@@ -35,10 +35,10 @@ impl Check for OneSignature {
                 .retain(|(signer, .., signed), _| signer != replica || *signed != kind::CHECKPOINT);
         }
         let (replica, key, signed) = match fact {
-            Fact::Signed { replica, key, signed } => (replica, Some(*key), signed),
+            Fact::Signed { replica, key, signed } => (replica, key, signed),
             // A liar can hide how far the views had come.
-            Fact::Echoed { replica, signed, .. } if roles.traitors.is_empty() => {
-                (replica, None, signed)
+            Fact::Echoed { replica, key, signed, .. } if roles.traitors.is_empty() => {
+                (replica, key, signed)
             }
             _ => return Ok(()),
         };
@@ -46,9 +46,7 @@ impl Check for OneSignature {
             return Ok(());
         }
         let SignedSlot { epoch, view, sequence, kind, digest } = *signed;
-        if key.is_some_and(|key| {
-            roles.epochs.voters(Epoch(epoch)).members().iter().all(|voter| voter.key != key)
-        }) {
+        if roles.epochs.voters(Epoch(epoch)).members().iter().all(|voter| voter.key != *key) {
             return Err(format!(
                 "r{replica} signs kind {kind} in epoch {epoch}, where its key has no vote"
             ));

@@ -445,7 +445,14 @@ impl<E: Simulated> Node<E> {
             && signed.epoch == members.epoch.0
         {
             let height = process.ledger.executor().height();
-            fabric.saw(&Fact::Echoed { replica, signed, message, members, height });
+            fabric.saw(&Fact::Echoed {
+                replica,
+                key: self.home.key.public(),
+                signed,
+                message,
+                members,
+                height,
+            });
         }
         match message {
             Message::Checkpoint(vote) => {

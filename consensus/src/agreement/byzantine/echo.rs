@@ -10,7 +10,7 @@ use super::{Core, Hooks, record};
 use crate::agreement::engine::To;
 use crate::agreement::lost_journals::{Awaited, EchoOrder, EchoRefusal, EchoState};
 use crate::common::message::{Checkpoint, CheckpointVote};
-use crate::common::types::ReplicaId;
+use crate::common::types::{ReplicaId, View};
 use crate::common::wire;
 use conclave_crypto::{mistake, reached};
 use std::collections::BTreeSet;
@@ -157,6 +157,16 @@ impl<E: Hooks> Core<E> {
             (is_own || mistake!("checkpoint-echoed-unchecked")).then(|| signed.clone())
         })
     }
+}
+
+/// The highest of the survivors' views, but at most `lead_max` above the lowest. An opening and f liars are f+1 senders, whom the
+/// correct survivors follow to any view.
+pub(crate) fn highest_credible(
+    views: impl Iterator<Item = View> + Clone,
+    lead_max: u64,
+) -> Option<View> {
+    let (lowest, highest) = (views.clone().min()?, views.max()?);
+    Some(highest.min(View(lowest.0.saturating_add(lead_max))))
 }
 
 /// The value for which every survivor has voted, if there is one.

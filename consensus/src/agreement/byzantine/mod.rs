@@ -88,7 +88,7 @@ use std::sync::Arc;
 
 pub(crate) use self::catch_up::Laggard;
 pub(crate) use self::deliver::UNEXECUTED_MAX;
-pub(crate) use self::echo::unanimous;
+pub(crate) use self::echo::{highest_credible, unanimous};
 pub(crate) use self::epoch::EpochStart;
 pub(crate) use self::patience::PATIENCE_MS_MAX;
 pub use self::progress::{PastEpoch, Progress};

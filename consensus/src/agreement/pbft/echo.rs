@@ -7,7 +7,7 @@ use super::Pbft;
 use super::log::Instance;
 use super::message::{Message, Sealed, ViewChange};
 use crate::agreement::byzantine::message::Report;
-use crate::agreement::byzantine::unanimous;
+use crate::agreement::byzantine::{highest_credible, unanimous};
 use crate::agreement::engine::To;
 use crate::agreement::statements::prepared::PreparedCertificate;
 use crate::common::message::kind;
@@ -15,6 +15,9 @@ use crate::common::types::{ReplicaId, Sequence, View};
 use conclave_crypto::{mistake, reached};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+
+/// The most views by which one survivor counts as ahead of another. A liar could otherwise use up all views.
+const LEAD_MAX: u64 = 1 << 20;
 
 /// The state of an echoing replica in an epoch in which it has signed its opening.
 pub(super) struct Opened {
@@ -45,7 +48,8 @@ impl Pbft {
         if self.core.opening_awaits(survivors).is_some() {
             return None;
         }
-        let highest = survivors.iter().map(|id| self.view_of(*id)).fold(self.view, View::max);
+        let views = survivors.iter().map(|id| self.view_of(*id).max(self.view));
+        let highest = highest_credible(views, LEAD_MAX)?;
         let first = highest.0.checked_add(if mistake!("opening-too-low") { 1 } else { 2 })?;
         let view = (first..u64::MAX)
             .map(View)

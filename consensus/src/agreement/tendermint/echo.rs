@@ -6,12 +6,15 @@
 
 use super::Tendermint;
 use super::message::{Message, PRECOMMIT, PREVOTE, Precommit};
-use crate::agreement::byzantine::unanimous;
+use crate::agreement::byzantine::{highest_credible, unanimous};
 use crate::agreement::engine::To;
 use crate::agreement::statements::certificate::Statement;
 use crate::common::types::{ReplicaId, View};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::{mistake, reached};
+
+/// The most rounds by which one survivor counts as ahead of another. Timeouts grow with the round.
+const LEAD_MAX: u64 = 64;
 
 /// A round, and the kind of a vote in it.
 type Step = (View, u8);
@@ -67,9 +70,8 @@ impl Tendermint {
             survivors.iter().map(|id| height.tally.last_step(*id)).collect::<Option<_>>()?;
         let Some(last) = height.echoes.last else {
             // Leaving a round takes a quorum, so this replica was at most one round ahead of all survivors.
-            let (highest, _) = steps
-                .into_iter()
-                .max()
+            let rounds = steps.iter().map(|(round, _)| *round);
+            let highest = highest_credible(rounds, LEAD_MAX)
                 .filter(|_| self.core.opening_awaits(&survivors).is_none())?;
             let round = highest.0.checked_add(if mistake!("opening-too-low") { 0 } else { 2 })?;
             reached!("a nil precommit opens the echo");
