@@ -21,10 +21,11 @@ use conclave_consensus::clients::client::watch::WatchOptions;
 use conclave_consensus::clients::events::EventCursor;
 use conclave_consensus::clients::frames::page_wire::PageQuery;
 use conclave_consensus::clients::frames::read_wire::Consistency;
+use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::common::wire;
-use conclave_consensus::execution::applications::EventHead;
+use conclave_consensus::execution::applications::{Advice, EventHead, Inquiry};
+use conclave_consensus::execution::governance::EventPrefixes;
 use conclave_consensus::execution::governance::extended::{Operation, Reply};
-use conclave_consensus::execution::governance::{Closing, EventPrefixes, Motion};
 use conclave_consensus::execution::kv::call::{CallError, EventKind, KeyRange, Range};
 use conclave_consensus::execution::kv::prefix_end;
 use std::collections::VecDeque;
@@ -152,10 +153,9 @@ impl Client {
                 ClientError::unreadable("a result that does not match the request")
             }
         };
-        let closed = self.overview().await.map_err(failure)?.governance.closed;
-        if !closed.iter().any(|it| {
-            it.closing == Closing::Passed && matches!(it.proposal.motion, Motion::Recover { .. })
-        }) {
+        if !self.overview().await.map_err(failure)?.configuration.has(ClusterVersion::FIFTH)
+            || self.advice(&Inquiry::Recovery).await == Advice::Recovery(false)
+        {
             return Ok(false);
         }
         let deployment = self.applications().await.map_err(failure)?.0.remove(application);

@@ -96,12 +96,13 @@ impl RowReader {
         } else if sources.len() > 1 || sources.contains_key(&Source::Unknown) {
             warn("these rows are not known to have one author; check each group before you vote");
         }
-        if sources.contains_key(&Source::Recovery) {
+        // The blocks of a recovery may have been pruned.
+        if sources.contains_key(&Source::Recovery) || sources.contains_key(&Source::Unknown) {
             if *is_cumulative {
                 return Err(Failure::new(ExitCode::Refused, REPEATED_SETUP));
             }
             warn(
-                "the setup runs on recovered rows, so it must not add anything that they already have, such as opening balances",
+                "the setup must not add anything that recovered rows already have, such as opening balances",
             );
         }
         Ok(())
