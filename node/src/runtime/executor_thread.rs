@@ -176,12 +176,11 @@ impl<M: Send + 'static> ExecutorThread<M> {
     }
 
     /// Names the cause of a divergence, if that is a damaged row, before a certified state replaces it.
-    fn log_damage(&self) -> Result<(), StorageError> {
-        if let Some((table, key)) = self.ledger.executor().reader().damaged_row()? {
+    fn log_damage(&self) {
+        if let Ok(Some((table, key))) = self.ledger.executor().reader().damaged_row() {
             let key = String::from_utf8_lossy(&key);
             tracing::error!(table = table.name(), %key, "this row is damaged: no block wrote its value; test memory and disk");
         }
-        Ok(())
     }
 
     fn carry_out(&mut self, task: Task) -> Result<bool, StorageError> {
@@ -190,8 +189,8 @@ impl<M: Send + 'static> ExecutorThread<M> {
                 let ends_epoch = matches!(task, LedgerTask::Stable(_) | LedgerTask::EpochEnds(_));
                 let prunes = matches!(task, LedgerTask::Prune(_));
                 let is_commit = matches!(task, LedgerTask::Commit(_));
-                if matches!(task, LedgerTask::Diverged(_)) {
-                    self.log_damage()?;
+                if matches!(task, LedgerTask::Diverged(_)) && !self.shared.is_independent {
+                    self.log_damage();
                 }
                 self.ledger.handle(task)?;
                 if !is_commit {

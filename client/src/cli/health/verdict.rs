@@ -99,9 +99,7 @@ fn remedy(lost: &[String], voters: usize, quorum: usize) -> String {
     } else {
         "the operators have to move the keys to a new cluster".to_owned()
     };
-    format!(
-        "{step}; see \"More journals are lost than replicas may fail\" in docs/operate/incidents.md"
-    )
+    format!("{step}; see the first table of docs/operate/incidents.md")
 }
 
 /// The greatest height that f+1 replicas report to have reached. A single lying replica thus cannot make all others

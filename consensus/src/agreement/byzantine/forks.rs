@@ -19,9 +19,10 @@ impl<E: Hooks> Core<E> {
         }
         let Some(certificate) = self.unmatched_certificate().cloned() else { return };
         let certified = &certificate.checkpoint;
-        (self.checkpoints.compared, self.checkpoints.lookup_due_ms) =
-            (certified.height, self.now_ms + LOOKUP_MS);
-        if header_at(certified.height).is_some_and(|own| own != certified.header) {
+        self.checkpoints.lookup_due_ms = self.now_ms + LOOKUP_MS;
+        let Some(own) = header_at(certified.height) else { return };
+        self.checkpoints.compared = certified.height;
+        if own != certified.header {
             reached!("a header differs from a certified one");
             self.diverge(certificate);
         }

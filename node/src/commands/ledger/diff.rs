@@ -2,7 +2,7 @@
 
 use super::extended::{Extension, Ledger};
 use super::{Home, Output, fork, height, print, unreadable};
-use crate::commands::CommandError;
+use crate::commands::{CommandError, tell};
 use conclave_config::ExitCode;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::ledger::{awaits_certified_state, damaged_row, floor};
@@ -77,7 +77,15 @@ pub(super) fn run(
     if floor > Sequence(1) {
         facts.push(("pruned_below", json!(floor)));
     }
-    facts.extend(forked.last().map(|last| ("last_different_batch", json!(last))));
+    if let Some(last) = forked.last() {
+        let may_go_on = *last == heights.1 && heights.0 > heights.1;
+        if may_go_on {
+            tell(
+                "note: the other ledger ends within this one's branch; if it has grown since, compare with a newer copy",
+            );
+        }
+        facts.push(("last_different_batch", json!((!may_go_on).then_some(last))));
+    }
     if same == Some(false) && forked.is_empty() {
         // The first difference may only follow from the damage.
         for (name, ledger) in [("damaged_key", &ours), ("other_damaged_key", &theirs)] {
@@ -127,7 +135,9 @@ fn compare(
             return Ok(Some(Difference::Key(table, key)));
         }
     }
-    Ok(None)
+    let followed =
+        first_block(ours, theirs, Table::Blocks, (common, highest)).map_err(unreadable)?;
+    Ok(followed.map(|at| Difference::Block(at, "header or results")))
 }
 
 /// The blocks up to `last` whose batches differ.

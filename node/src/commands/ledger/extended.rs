@@ -118,7 +118,8 @@ impl<'a> Extension<'a> {
             }
             let committed = stored_block(other, next)?.committed();
             bytes += committed.batch.bytes().len() + committed.proof.len();
-            if committed.epoch != self.executor.registry().membership().epoch
+            if (committed.sequence, committed.epoch)
+                != (next, self.executor.registry().membership().epoch)
                 || self.executor.execute(committed)?.is_none()
             {
                 return Ok(false);

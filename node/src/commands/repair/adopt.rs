@@ -1,7 +1,7 @@
 //! `repair adopt`: gives a replica that cannot rejoin the journal of a survivor. It then fetches the ledger from that survivor.
 
 use super::{failed, set_ledger_aside};
-use crate::commands::ledger::Home;
+use crate::commands::ledger::{Home, height};
 use crate::commands::{CommandError, open_input, tell};
 use crate::journal::{self, Journal, Layout, Records};
 use crate::storage::Kind;
@@ -35,8 +35,14 @@ pub(super) fn run(
     let adopted = restoring::adopt(&home.genesis, home.replica, journals).map_err(refusal)?;
     let (source, last) = (packs[adopted.source].display(), adopted.last);
     if !accepts_loss {
+        let own = home.ledger().ok().and_then(|it| height(&it).ok()).filter(|own| *own > last);
+        let own = own
+            .map(|own| format!(", although this replica's ledger reaches {own}"))
+            .unwrap_or_default();
         return Err(refusal(format!(
-            "the log of {source} ends at entry {last}, so later writes would be lost and their fencing tokens issued again; add --accept-loss to go on"
+            "the log of {source} ends at entry {last}{own}, so later writes would be lost and their fencing tokens issued again; if no \
+             other of the {} voters has a journal to pack, add --accept-loss",
+            adopted.voters.len()
         )));
     }
     let [ledger, path] = [Kind::Ledger, Kind::Journal].map(|kind| home.path(kind));

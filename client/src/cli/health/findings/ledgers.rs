@@ -1,7 +1,6 @@
 //! Compares the replicas' ledgers by the checkpoints that they report.
 
 use conclave_client_lib::client::DetailedStatus;
-use conclave_consensus::clients::frames::client_wire::NodeStatus;
 use conclave_consensus::common::message::Checkpoint;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::applications::{Build, Version};
@@ -48,28 +47,6 @@ pub(super) fn groups(cluster: &Cluster<'_>) -> Option<Finding> {
         condition: "ledgers-differ",
         problem: format!("The ledgers differ at block {height}: {}.", each.join("; ")),
         advice: advice.into(),
-    })
-}
-
-/// Names the replicas that have executed past a checkpoint of a quorum without having one there, as on another branch of a fork.
-/// Their ledgers cannot be compared with the others.
-pub(super) fn uncompared(cluster: &Cluster<'_>) -> Option<Finding> {
-    let lacks = |row: &DetailedStatus, status: &NodeStatus| {
-        let own =
-            Vec::from_iter(row.details.iter().flat_map(|it| &it.checkpoints).map(|it| it.height));
-        let stable = status.engine.stable;
-        status.height >= stable
-            && own.first().is_some_and(|first| *first < stable)
-            && !own.contains(&stable)
-    };
-    let rows = Vec::from_iter(
-        cluster.answers().filter(|(row, status)| lacks(row, status)).map(|(row, _)| row),
-    );
-    (cluster.faults().replicas_may_lie() && !rows.is_empty()).then(|| Finding {
-        severity: Severity::Notice,
-        condition: "ledger-not-compared",
-        problem: format!("The ledger of {} was not compared with the last certified checkpoint.", names(rows)),
-        advice: "If this lasts, it may be on another branch of a fork; `conclave-node ledger diff` tells.".into(),
     })
 }
 

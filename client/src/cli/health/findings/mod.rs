@@ -113,7 +113,6 @@ pub(crate) fn examine(cluster: &Cluster<'_>) -> Diagnosis {
     let groups = ledgers::groups(cluster);
     let has_groups = groups.is_some();
     findings.extend(groups);
-    findings.extend(ledgers::uncompared(cluster));
     findings.extend(silent(cluster));
     findings.extend(full(cluster));
     findings.extend(unfinished::left_behind(cluster));
