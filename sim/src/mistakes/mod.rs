@@ -9,7 +9,6 @@ mod bundles;
 mod collusion;
 mod coordination;
 mod disputes;
-mod echoes;
 mod headers;
 mod members;
 mod modules;
@@ -67,8 +66,6 @@ pub struct Shape {
     pub length: Length,
     /// How many of four replicas collude against an independent one, in place of all other faults.
     pub colluders: Option<u16>,
-    /// Whether more journals are lost than replicas may fail.
-    pub lost_journals: bool,
 }
 
 /// The attackers in a [`Shape`].
@@ -111,7 +108,6 @@ impl Shape {
             unequal: self.unequal,
             length: self.length,
             colluders: self.colluders,
-            lost_journals: self.lost_journals,
             plain: changes != Switch::Random,
             ..Options::default()
         }
@@ -150,7 +146,6 @@ const SEED: Shape = Shape {
     unequal: None,
     length: Length::Long,
     colluders: None,
-    lost_journals: false,
 };
 
 /// Faults, and nobody lies.
@@ -243,7 +238,6 @@ pub fn all() -> impl Iterator<Item = &'static Mistake> {
         .chain(authority::ALL)
         .chain(collusion::ALL)
         .chain(relatives::ALL)
-        .chain(echoes::ALL)
 }
 
 /// The mistakes that need no change of members.

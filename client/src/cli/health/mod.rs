@@ -8,6 +8,5 @@ mod protection;
 mod refusal;
 mod sealed;
 pub(crate) mod status;
-mod uncompared;
 mod verdict;
 mod went_back;

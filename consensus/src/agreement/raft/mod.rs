@@ -49,7 +49,6 @@
 //! A replica that lost its journal forgot its votes and must not vote again; see [`RecoverError`]. It is replaced by one
 //! with a new id.
 
-mod adoption;
 mod changing;
 mod checkpoint;
 mod consenting;
@@ -108,7 +107,6 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
-pub use self::adoption::Adopted;
 pub use self::message::Position;
 pub use self::record::BASE_EPOCH;
 pub use self::recovery::RecoverError;
