@@ -1,6 +1,6 @@
 //! Asks the replicas about an application: its deployments, the forms of its inputs, and why one is malformed.
 
-use conclave_application::{Forms, Input};
+use conclave_application::Forms;
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::applications::{Advice, Failure, Inquiry, Kind};
