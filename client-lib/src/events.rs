@@ -21,17 +21,20 @@ use conclave_consensus::clients::client::watch::WatchOptions;
 use conclave_consensus::clients::events::EventCursor;
 use conclave_consensus::clients::frames::page_wire::PageQuery;
 use conclave_consensus::clients::frames::read_wire::Consistency;
+use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::common::wire;
-use conclave_consensus::execution::applications::EventHead;
+use conclave_consensus::execution::applications::{Advice, EventHead, Inquiry};
 use conclave_consensus::execution::governance::EventPrefixes;
 use conclave_consensus::execution::governance::extended::{Operation, Reply};
 use conclave_consensus::execution::kv::call::{CallError, EventKind, KeyRange, Range};
+use conclave_consensus::execution::kv::prefix_end;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use crate::call_failure::CallFailure;
 use crate::client::Client;
 use crate::error::{ClientError, ErrorKind};
+use crate::governing::GovernError;
 use crate::text::shown;
 use crate::watch::{WatchError, Watcher};
 
@@ -74,7 +77,7 @@ pub enum EventError {
 impl Client {
     /// Follows the events of an application, starting after the event with this id. Without an id, the stream starts at the
     /// oldest event that is still kept. Pass [`EventId::BEGINNING`] to require all events, and to get an error if some were
-    /// forgotten.
+    /// forgotten, or stayed behind in an earlier cluster.
     ///
     /// # Errors
     /// [`EventError`]. If the ledger has no event with this id, this call already fails.
@@ -86,6 +89,9 @@ impl Client {
         let cursor = EventCursor::new(self.event_prefix(application).await?, after);
         // A stale listing could lack the consumer's last event.
         let client = self.clone().with_consistency(Consistency::Linearizable);
+        if after == Some(EventId::BEGINNING) && client.has_recovered_rows(application).await? {
+            return Err(Gap::Recovered.into());
+        }
         let mut events =
             Events { client, cursor, unread: VecDeque::new(), source: Source::Listing };
         events.fetch().await.map(|()| events)
@@ -136,6 +142,40 @@ impl Client {
     /// As [`Self::transact`].
     pub async fn event_prefixes(&self) -> Result<EventPrefixes, ClientError> {
         self.read_event_prefixes(self.consistency_of_inquiries()).await
+    }
+
+    /// Whether the cluster has recovered an earlier one's keys, and this application has a row from before its first deployment.
+    async fn has_recovered_rows(&self, application: &str) -> Result<bool, CallFailure> {
+        let failure = |error| {
+            if let GovernError::Client(error) = error {
+                error
+            } else {
+                ClientError::unreadable("a result that does not match the request")
+            }
+        };
+        if !self.overview().await.map_err(failure)?.configuration.has(ClusterVersion::FIFTH)
+            || self.advice(&Inquiry::Recovery).await == Advice::Recovery(false)
+        {
+            return Ok(false);
+        }
+        let deployment = self.applications().await.map_err(failure)?.0.remove(application);
+        let first = self
+            .deploy_runs(application)
+            .await
+            .map_err(failure)?
+            .into_iter()
+            .find(|it| it.succeeded);
+        let Some((deployment, first)) = deployment.zip(first) else { return Ok(false) };
+        let (end, mut next) =
+            (prefix_end(deployment.prefix.as_bytes()), Some(deployment.prefix.into_bytes()));
+        while let Some(from) = next {
+            let (rows, more, _) = self.range(&from, end.as_deref(), 0).await?;
+            if rows.iter().any(|row| row.create_revision < first.position.height) {
+                return Ok(true);
+            }
+            next = rows.last().filter(|_| more).map(|last| [&last.key[..], &[0]].concat());
+        }
+        Ok(false)
     }
 
     async fn event_head(&self, prefix: &str) -> Result<EventHead, CallFailure> {

@@ -4,6 +4,7 @@
 mod authority;
 mod common;
 mod disputes;
+mod lost_journals;
 mod marks;
 mod pbft_bounds;
 mod pbft_epochs;

@@ -5,6 +5,7 @@ mod exposition;
 pub(crate) mod leadership;
 mod listener;
 pub(crate) mod order;
+pub(crate) mod rejoin;
 pub(crate) mod snapshot;
 
 use crate::metrics::text_while_starting;
@@ -82,6 +83,7 @@ fn router(current_run: CurrentRun) -> Router {
         .route("/metrics", get(metrics))
         .route("/status", get(status))
         .route(leadership::PATH, post(leadership::transfer))
+        .route(rejoin::PATH, post(rejoin::order))
         .route(snapshot::PATH, post(snapshot::save))
         .layer(map_response(|mut response: Response| async {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));

@@ -4,7 +4,7 @@
 
 use crate::commands::{
     CommandError, check_genesis, consent, independent, init, join_file, keygen, ledger, prepare,
-    probe, recover, repair, snapshot, testnet, transfer_leadership,
+    probe, recover, rejoin, repair, snapshot, testnet, transfer_leadership,
 };
 use crate::log::{self, LineFormat};
 use crate::server::{
@@ -75,6 +75,8 @@ enum Command {
     Ledger(ledger::LedgerArgs),
     /// Move, mark or copy the files of a stopped replica, also in a container without a shell.
     Repair(repair::RepairArgs),
+    /// Continue the ledger after more journals were lost than replicas may fail.
+    Rejoin(rejoin::RejoinArgs),
     /// Save the keys of a cluster that cannot go on, for a new cluster.
     ///
     /// Compares the ledgers and journals that are left, says whether an acknowledged write can be missing, and writes
@@ -165,6 +167,7 @@ fn run(command: Command) -> Result<ExitCode, CommandError> {
         Command::Snapshot(args) => {
             snapshot::run(args, &mut std::io::stdout()).map(|()| ExitCode::Ok)
         }
+        Command::Rejoin(args) => rejoin::run(args).map(|()| ExitCode::Ok),
         Command::Repair(args) => repair::run(args).map(|()| ExitCode::Ok),
         Command::Ledger(args) => ledger::run(args),
         Command::Recover(args) => recover::run(args, &mut std::io::stdout()).map(|()| ExitCode::Ok),

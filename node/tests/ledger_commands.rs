@@ -616,6 +616,28 @@ fn an_export_that_meets_a_gap_says_where_the_blocks_resume() {
 }
 
 #[test]
+fn a_diff_of_two_heights_compares_the_states_or_says_that_it_cannot() {
+    const DIFF: &str = "ledger diff --home @/net/node0 --other @/net/node1 -w json";
+    let cluster = Cluster::new();
+    cluster.stopped(0, 6, "k");
+    cluster.stopped(1, 9, "k");
+    assert_eq!(json(cluster.path(), DIFF).1["same"], true);
+
+    let mut batch = WriteBatch::default();
+    batch.put(Table::Store, b"k4x".as_slice(), b"x".as_slice());
+    cluster.open(0).write(batch, Durability::Synced).unwrap();
+    let (code, report) = json(cluster.path(), DIFF);
+    assert_eq!((code, report["damaged_key"].as_str()), (ExitCode::Error, Some("k4x")), "{report}");
+    assert!(report["other_damaged_key"].is_null(), "{report}");
+
+    let mut batch = WriteBatch::default();
+    batch.delete(Table::Bodies, 7_u64.to_be_bytes());
+    cluster.open(1).write(batch, Durability::Synced).unwrap();
+    let (_, report) = json(cluster.path(), DIFF);
+    assert!(report["same"].is_null() && report.to_string().contains("not compared"), "{report}");
+}
+
+#[test]
 fn a_diff_names_the_first_block_or_key() {
     const DIFF: &str = "ledger diff --home @/net/node0 --other @/net/node1 -w json";
     let cluster = Cluster::new();

@@ -30,6 +30,7 @@ mod leases;
 mod ledger_commands;
 mod locks;
 mod lost_disks;
+mod lost_journals;
 mod lost_update;
 mod manual;
 mod members;

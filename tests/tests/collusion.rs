@@ -3,6 +3,7 @@
 //! Two traitors fork a cluster of four by going back to saved disks, so the product's own code tells all their lies.
 
 use crate::pruning::{prune_through, pruning_after};
+use crate::sealed::sh;
 use conclave_client::Client;
 use conclave_client::browse::Browser;
 use conclave_config::home::client_config::ClientHome;
@@ -190,6 +191,24 @@ fn an_independent_replica_keeps_its_branch_and_the_ledgers_name_the_traitors() {
         assert!(blocks.contains(&block.to_string()), "{block} is not in {blocks}");
     }
 
+    let check = |file: &str| {
+        sh(&cluster, &format!("conclave receipt check {file} --home net/node{victim}"))
+    };
+    check("true.json").succeeds();
+    check("false.json").exits(1).says(&["another block"]);
+    let height =
+        verify(&cluster, "true.json", "-w json").json()["height"].as_u64().expect("a height");
+    let state = |last: u64| {
+        cluster.nodes[victim]
+            .ledger("export", &["--state", "--to", &last.to_string()])
+            .succeeds()
+            .stdout
+    };
+    assert_eq!(
+        [state(height - 1).trim(), state(height).trim()],
+        ["", r#"{"key":"k","value":"true"}"#]
+    );
+
     cluster.stop_all();
     let [other, folder] = [cluster.nodes[bystander].home.clone(), cluster.scratch("evidence.d")];
     let words = ["--other", &other.to_string_lossy(), "--evidence", &folder.to_string_lossy()];
@@ -204,6 +223,52 @@ fn an_independent_replica_keeps_its_branch_and_the_ledgers_name_the_traitors() {
     guilty.sort_unstable();
     traitors.sort_unstable();
     assert_eq!(guilty, traitors);
+}
+
+/// The victim's branch is later and shorter, so the marks of the other make no checkpoints in its ledger. With Tendermint, the
+/// branch without the next proposer begins in a second round.
+#[test]
+fn a_fork_is_noticed_without_a_common_checkpoint_and_proven_by_a_later_block() {
+    let mut cluster = Cluster::start_with(&Setup::tendermint());
+    cluster.wait_owned();
+    let wait_for_checkpoint = |cluster: &Cluster, id: usize| {
+        wait::until("a stable checkpoint at the last block", || {
+            let status = cluster.nodes[id].status()?;
+            if status["checkpoint"] == status["height"] { Ok(()) } else { Err(status.to_string()) }
+        });
+    };
+    (0..4).for_each(|id| wait_for_checkpoint(&cluster, id));
+    let next = cluster.nodes[0].status_number("primary").expect("it runs") as usize;
+    let [victim, bystander, first, second] = [0, 1, 2, 3].map(|it| (next + it) % 4);
+    cluster.stop_all();
+    make_independent(&cluster, victim);
+    let copy = |cluster: &Cluster, name: &str, id| cluster.scratch(&format!("{name}{id}"));
+    [first, second].iter().for_each(|id| cluster.nodes[*id].save(&copy(&cluster, "before", *id)));
+    for (correct, client, puts, kept, restored) in
+        [(bystander, THEIRS, 12, "theirs", "before"), (victim, OURS, 5, "ours", "theirs")]
+    {
+        start(&mut cluster, &[first, second, correct]);
+        (0..puts).for_each(|_| drop(run(&cluster, client, &format!("put k {kept}")).succeeds()));
+        wait_for_checkpoint(&cluster, correct);
+        cluster.stop_all();
+        for id in [first, second] {
+            cluster.nodes[id].save(&copy(&cluster, kept, id));
+            cluster.nodes[id].restore(&copy(&cluster, restored, id));
+        }
+    }
+    start(&mut cluster, &[first, second, bystander]);
+    cluster.nodes[victim].start();
+    assert_eq!(cluster.nodes[victim].wait_for_exit().code(), Some(5));
+    cluster.stop_all();
+
+    let diff = format!(
+        "conclave-node ledger diff --home net/node{victim} --other net/node{bystander} --evidence found -w json"
+    );
+    let found = sh(&cluster, &diff).exits(1).json();
+    assert_eq!(found["evidence"].as_array().map(Vec::len), Some(2), "{found}");
+    let ours = cluster.nodes[victim]
+        .ledger("export", &["--state", "--to", &found["last_different_batch"].to_string()]);
+    assert_eq!(ours.succeeds().json()["value"], "ours");
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! The way from a cluster that lost its disks in a crash to a new one.
 
+use crate::sealed::sh;
 use conclave_tests::cluster::Setup;
 use conclave_tests::{Cluster, binaries, command};
 
@@ -35,4 +36,47 @@ fn two_journals_of_four_pbft_replicas_have_every_acknowledged_write() {
 #[test]
 fn two_journals_of_three_raft_replicas_have_every_acknowledged_write() {
     no_acknowledged_write_is_lost(&Setup::raft());
+}
+
+/// A cluster of one replica that has recovered these rows, under prefixes that are reserved for the example modules.
+fn recovered(rows: &str) -> Cluster {
+    let cluster = Cluster::start_with(&Setup { replicas: 1, ..Setup::raft() });
+    cluster.wait_owned();
+    let modules = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/modules");
+    let script = format!(
+        "cp '{modules}'/*.wasm .; echo '{rows}' >state.jsonl
+        for name in bank invoices; do owner 0 propose reserve $name $name/; done
+        owner 0 propose recover state.jsonl; owner 0 recover state.jsonl"
+    );
+    sh(&cluster, &script).succeeds();
+    cluster
+}
+
+fn deploy(cluster: &Cluster, name: &str, setup: &str) -> conclave_tests::Outcome {
+    sh(
+        cluster,
+        &format!(
+            "owner 0 propose deploy {name} 1 --module {name}.wasm --setup '{setup}' --reader net/client0"
+        ),
+    )
+}
+
+#[test]
+fn opening_balances_are_not_added_to_recovered_ones() {
+    let cluster = recovered(r#"{"key":"bank/accounts/acme","value":"100"}"#);
+    deploy(&cluster, "bank", r#"{"acme":100}"#).exits(4).says(&["issuing money", "--force"]);
+    deploy(&cluster, "bank", "{}").succeeds().says(&["recovered rows"]);
+    assert_eq!(sh(&cluster, r#"client 0 query bank '"supply"'"#).succeeds().stdout, "100\n");
+
+    // This application has no recovered row, so its events are complete.
+    deploy(&cluster, "invoices", r#"{"banks":[]}"#).succeeds();
+    sh(&cluster, "client 0 events invoices --after 0 --no-follow").succeeds();
+}
+
+#[test]
+fn a_stream_of_all_events_fails_for_recovered_rows() {
+    let cluster = recovered(r#"{"key":"invoices/banks","value":"[]"}"#);
+    deploy(&cluster, "invoices", r#"{"banks":[]}"#).succeeds();
+    sh(&cluster, "client 0 events invoices --after 0 --no-follow").exits(4).says(&["recovered"]);
+    sh(&cluster, "client 0 events invoices --no-follow").succeeds();
 }

@@ -1,5 +1,5 @@
 //! Whether a replica may start with a ledger that was restored from a snapshot. That depends on its journal, which a
-//! restore never changes.
+//! restore never changes. Also the journal that a replica adopts if it cannot rejoin.
 
 use crate::protocol::Protocol;
 use conclave_consensus::agreement::byzantine::{self, EngineConfig};
@@ -13,6 +13,25 @@ use conclave_consensus::common::types::{ReplicaId, Timestamp};
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::mistake;
 use std::sync::Arc;
+
+/// The journal that this replica adopts from those of the survivors, in a cluster whose replicas cannot rejoin.
+///
+/// # Errors
+/// Why it cannot, in one sentence.
+pub fn adopt(
+    genesis: &Genesis,
+    id: ReplicaId,
+    journals: Vec<Vec<(JournalKey, Vec<u8>)>>,
+) -> Result<raft::Adopted, String> {
+    let adopted =
+        Raft::adopt(genesis, journals).map_err(|error| format!("a pack is of no use: {error}"))?;
+    if !adopted.voters.contains(&id) {
+        return Err(format!(
+            "replica {id} has no vote in the survivors' log; let the voters adopt it, and then replace this replica"
+        ));
+    }
+    Ok(adopted)
+}
 
 /// Checks that a snapshot can help a replica with these records in its journal; `None` stands for a lost journal.
 ///

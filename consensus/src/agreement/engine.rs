@@ -10,6 +10,7 @@ pub use crate::agreement::evidence::Evidence;
 pub use crate::agreement::verifier::Verifier;
 
 use super::links::Links;
+use super::lost_journals::{EchoOrder, EchoRefusal, EchoState};
 use crate::common::dispute::Dispute;
 use crate::common::in_flight::Payload;
 use crate::common::membership::{Member, Membership};
@@ -633,6 +634,9 @@ impl EngineStatus {
     }
 }
 
+/// Returns the hash of the ledger's header at a height, if it can be read.
+pub type HeaderLookup<'a> = dyn Fn(Sequence) -> Option<Digest> + 'a;
+
 /// An agreement protocol.
 pub trait Engine: Send + fmt::Display {
     /// A peer's message, verified.
@@ -650,8 +654,20 @@ pub trait Engine: Send + fmt::Display {
     /// assumes that all peers are connected and all frames acknowledged.
     fn observe_links(&mut self, _links: &dyn Links) {}
 
+    /// Compares the ledger with the certificates that the engine knows. The caller does this before each [`Input::Tick`], whose
+    /// effects report a difference.
+    fn compare_headers(&mut self, _header_at: &HeaderLookup<'_>) {}
+
     /// Drops the waiting requests of a session that has no connection to this replica any more.
     fn abandon_session(&mut self, _client: ClientId, _session: SessionId) {}
+
+    /// Takes the operator's order to echo the survivors, and says how far it has come. Its effects follow with later inputs.
+    ///
+    /// # Errors
+    /// Why this replica does not echo.
+    fn order_echo(&mut self, _order: &EchoOrder) -> Result<EchoState, EchoRefusal> {
+        Err(EchoRefusal::Unsupported)
+    }
 
     /// Decodes a peer's message and verifies the signatures of replicas in it; no other function turns a peer's bytes
     /// into a message. Runs on a pool of threads.

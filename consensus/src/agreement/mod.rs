@@ -7,7 +7,8 @@
 //! `checkpoint_lag` slows them down when checkpoints fall behind, and `marks` decides when they ask for one.
 //! [`installation`] decides when an engine that is far behind asks for a state. [`statements`] are what replicas sign, and
 //! [`evidence`] proves that a replica signed one that no correct replica signs. [`journaled`] reads what the journals of stopped
-//! replicas hold beyond a ledger. `verifier` checks the signatures of clients.
+//! replicas hold beyond a ledger. [`lost_journals`] is the order to continue after too many journals were lost. `verifier` checks the
+//! signatures of clients.
 
 pub mod byzantine;
 mod checked_bundles;
@@ -18,6 +19,7 @@ pub mod evidence;
 pub mod installation;
 pub mod journaled;
 pub mod links;
+pub mod lost_journals;
 pub(crate) mod marks;
 pub mod pbft;
 pub mod raft;

@@ -43,6 +43,12 @@ pub enum Gap {
          begin again after 0"
     )]
     Unknown(EventId),
+    /// The application began with the rows of an earlier cluster, whose events this ledger lacks.
+    #[error(
+        "the application's rows were recovered from an earlier cluster without their events; read its rows, and then follow the \
+         events without an id"
+    )]
+    Recovered,
 }
 
 /// The place of one consumer. It begins with a [listing](Self::listing), and returns to that if its watch is compacted.

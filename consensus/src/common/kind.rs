@@ -39,3 +39,5 @@ pub const COMPLETE_JOIN: u8 = 17;
 pub const RECIPIENT: u8 = 18;
 /// An owner's choice of the recipients of a sealed prefix. It is signed for epoch 0.
 pub const GENERATION: u8 = 19;
+/// An operator's order to its own replica to echo the survivors.
+pub const ECHO_SURVIVORS: u8 = 20;

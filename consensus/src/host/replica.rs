@@ -5,11 +5,14 @@ use super::notices::Notices;
 use super::{BackgroundTask, LedgerTask};
 use crate::agreement::engine::{Effect, Engine, Input, Reject, Suspicion, To};
 use crate::agreement::links::Links;
+use crate::agreement::lost_journals::{EchoOrder, EchoRefusal, EchoState};
 use crate::agreement::replica::{JournalWrite, Replica, Step, WriteNumber};
 use crate::common::join::Join;
 use crate::common::message::{Batch, EpochEnd, SignedRequest};
 use crate::common::roster::Roster;
 use crate::common::types::{ClientId, ReplicaId, Sequence, SessionId, Timestamp};
+use crate::execution::ledger::LedgerHandle;
+use crate::execution::storage::Storage;
 use conclave_crypto::signature::Signed;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -210,6 +213,22 @@ impl<E: Engine> ReplicaHost<E> {
     /// Shows the engine its connections. The caller does this before each step in which a tick is due.
     pub fn observe_links(&mut self, links: &dyn Links) {
         self.replica.engine_mut().observe_links(links);
+    }
+
+    /// Shows the engine the ledger's headers. The caller does this before each step in which a tick is due.
+    pub fn compare_headers<S: Storage>(&mut self, ledger: &LedgerHandle<S>) {
+        // The ledger's owner reports a storage that fails.
+        self.replica
+            .engine_mut()
+            .compare_headers(&|height| Some(ledger.header(height).ok()??.hash()));
+    }
+
+    /// Gives the engine the operator's order to echo the survivors.
+    ///
+    /// # Errors
+    /// As [`Engine::order_echo`].
+    pub fn order_echo(&mut self, order: &EchoOrder) -> Result<EchoState, EchoRefusal> {
+        self.replica.engine_mut().order_echo(order)
     }
 
     /// Has the engine drop the waiting requests of these sessions. The caller does this after each step with a tick, when the

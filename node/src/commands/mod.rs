@@ -15,6 +15,7 @@ mod own_replica;
 pub mod prepare;
 pub mod probe;
 pub mod recover;
+pub(crate) mod rejoin;
 pub(crate) mod repair;
 pub mod snapshot;
 mod snapshot_input;

@@ -24,7 +24,7 @@ pub struct TransferLeadershipArgs {
 /// When the replica does not run, does not lead, or nobody takes over.
 pub fn run(args: TransferLeadershipArgs) -> Result<(), CommandError> {
     let home = NodeHome::load(&args.home)?;
-    let order = Transfer::new(&home.key, &home.cluster);
+    let order = Transfer::new((), &home.key, &home.cluster);
     let response = own_replica::post(&home, PATH, &order, PATIENCE)?;
     writeln!(std::io::stdout().lock(), "{}", response.text())?;
     Ok(())

@@ -8,6 +8,7 @@ use crate::runtime::Shared;
 use crate::runtime::clocks::wall;
 use axum::http::StatusCode;
 use conclave_consensus::common::types::Timestamp;
+use conclave_consensus::common::wire;
 use conclave_crypto::signature::{Signable, Signature, Signed};
 use conclave_crypto::{Digest, SecretKey, VerifyingKey};
 use serde::{Deserialize, Serialize};
@@ -16,30 +17,35 @@ use serde::{Deserialize, Serialize};
 const AGE_MAX_MS: u64 = 30_000;
 
 /// The signed part of an order. The kind of the signature says what is ordered.
-struct Time<const KIND: u8>(Timestamp);
+struct Statement<'a, const KIND: u8, T>(Timestamp, &'a T);
 
-impl<const KIND: u8> Signable for Time<KIND> {
+impl<const KIND: u8, T: Serialize> Signable for Statement<'_, KIND, T> {
     const KIND: u8 = KIND;
+
     fn epoch(&self) -> u64 {
         0
     }
+
     fn body(&self) -> Vec<u8> {
-        self.0.0.to_le_bytes().to_vec()
+        [self.0.0.to_le_bytes().to_vec(), wire::encode(self.1)].concat()
     }
 }
 
 /// An order as it is sent.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Order<const KIND: u8> {
+pub(crate) struct Order<const KIND: u8, T: Default = ()> {
     time_ms: u64,
+    #[serde(default)]
+    pub(super) details: T,
     signature: Signature,
 }
 
-impl<const KIND: u8> Order<KIND> {
+impl<const KIND: u8, T: Serialize + Default> Order<KIND, T> {
     /// Makes an order with the present time.
-    pub(crate) fn new(key: &SecretKey, cluster: &Digest) -> Self {
-        let signed = Signed::sign(Time::<KIND>(wall()), key, cluster);
-        Self { time_ms: signed.value.0.0, signature: signed.signature }
+    pub(crate) fn new(details: T, key: &SecretKey, cluster: &Digest) -> Self {
+        let time = wall();
+        let signature = Signed::sign(Statement::<KIND, T>(time, &details), key, cluster).signature;
+        Self { time_ms: time.0, details, signature }
     }
 
     /// Refuses an order that this replica's operator has not just given.
@@ -52,7 +58,7 @@ impl<const KIND: u8> Order<KIND> {
     }
 
     fn is_valid(&self, key: &VerifyingKey, cluster: &Digest, now: Timestamp) -> bool {
-        let value = Time::<KIND>(Timestamp(self.time_ms));
+        let value = Statement::<KIND, T>(Timestamp(self.time_ms), &self.details);
         let signed = Signed { value, signature: self.signature };
         now.0.abs_diff(self.time_ms) <= AGE_MAX_MS && signed.verify(key, cluster).is_ok()
     }
@@ -67,16 +73,18 @@ mod tests {
     fn an_order_must_be_fresh_of_its_kind_and_signed_by_the_replicas_key() {
         let (key, other) = (SecretKey::from_seed([1; 32]), SecretKey::from_seed([2; 32]));
         let cluster = Digest::ZERO;
-        let order = Order::<TRANSFER_LEADERSHIP>::new(&key, &cluster);
-        let Order { time_ms, signature } = order;
+        let order = Order::<TRANSFER_LEADERSHIP>::new((), &key, &cluster);
+        let Order { time_ms, details, signature } = order;
         let now = Timestamp(time_ms);
         assert!(order.is_valid(&key.verifying(), &cluster, now));
         assert!(!order.is_valid(&other.verifying(), &cluster, now));
         assert!(!order.is_valid(&key.verifying(), &Digest::from_bytes([1; 32]), now));
         assert!(!order.is_valid(&key.verifying(), &cluster, now.plus(AGE_MAX_MS + 1)));
-        let later = Order::<TRANSFER_LEADERSHIP> { time_ms: time_ms + 1, signature };
+        let later = Order::<TRANSFER_LEADERSHIP> { time_ms: time_ms + 1, details, signature };
         assert!(!later.is_valid(&key.verifying(), &cluster, now), "the time is not signed");
-        let another = Order::<SAVE_SNAPSHOT> { time_ms, signature };
+        let another = Order::<SAVE_SNAPSHOT> { time_ms, details, signature };
         assert!(!another.is_valid(&key.verifying(), &cluster, now), "the kind is not signed");
+        let altered = Order { details: 3, ..Order::<SAVE_SNAPSHOT, u16>::new(2, &key, &cluster) };
+        assert!(!altered.is_valid(&key.verifying(), &cluster, now), "the details are not signed");
     }
 }

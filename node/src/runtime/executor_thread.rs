@@ -175,12 +175,23 @@ impl<M: Send + 'static> ExecutorThread<M> {
         Some((height != before).then_some(height))
     }
 
+    /// Names the cause of a divergence, if that is a damaged row, before a certified state replaces it.
+    fn log_damage(&self) {
+        if let Ok(Some((table, key))) = self.ledger.executor().reader().damaged_row() {
+            let key = String::from_utf8_lossy(&key);
+            tracing::error!(table = table.name(), %key, "this row is damaged: no block wrote its value; test memory and disk");
+        }
+    }
+
     fn carry_out(&mut self, task: Task) -> Result<bool, StorageError> {
         match task {
             Task::Ledger(task) => {
                 let ends_epoch = matches!(task, LedgerTask::Stable(_) | LedgerTask::EpochEnds(_));
                 let prunes = matches!(task, LedgerTask::Prune(_));
                 let is_commit = matches!(task, LedgerTask::Commit(_));
+                if matches!(task, LedgerTask::Diverged(_)) && !self.shared.is_independent {
+                    self.log_damage();
+                }
                 self.ledger.handle(task)?;
                 if !is_commit {
                     self.shared.ledger.set_dispute(self.ledger.executor().dispute());

@@ -29,6 +29,7 @@ pub(crate) mod browse;
 pub(crate) mod cells;
 pub(crate) mod clocks;
 pub(crate) mod delays;
+pub(crate) mod echo_orders;
 pub(crate) mod evidence;
 pub(crate) mod executor_thread;
 mod failure;

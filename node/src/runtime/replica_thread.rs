@@ -6,6 +6,7 @@
 use super::block_times::BlockTimes;
 use super::clocks::Clocks;
 use super::delays::Delays;
+use super::echo_orders::EchoOrders;
 use super::executor_thread::Task;
 use super::inbox::{Inbox, Source};
 use super::lease::Lease;
@@ -19,11 +20,13 @@ use super::watchdog::Watchdog;
 use super::{Ended, Failure};
 use crate::journal::JournalThread;
 use crate::metrics::{Metrics, gauge, set_total};
+use crate::storage::RocksStorage;
 use crate::transport::{Class, ConnectionId, PeerMeshHandle};
 use conclave_consensus::agreement::engine::{
     Engine, EngineStatus, Input, ReplicaRole, Suspicion, To,
 };
 use conclave_consensus::common::types::ReplicaId;
+use conclave_consensus::execution::ledger::LedgerHandle;
 use conclave_consensus::host::{
     BackgroundTask, IngressHost, LedgerTask, ReplicaEvent, ReplicaHost, ReplicaOutput,
 };
@@ -53,6 +56,7 @@ pub(crate) struct ReplicaThread<E: Engine> {
     pub directory: Arc<PeerDirectory>,
     pub members: Arc<Members>,
     pub journal: JournalThread,
+    pub ledger: LedgerHandle<RocksStorage>,
     pub executor: Arc<Inbox<Task>>,
     pub background: Arc<Inbox<BackgroundTask>>,
     pub metrics: Arc<Metrics>,
@@ -67,6 +71,7 @@ pub(crate) struct ReplicaThread<E: Engine> {
     pub(crate) times: BlockTimes,
     pub(crate) own_proposals: OwnProposals,
     pub clocks: Arc<Clocks>,
+    pub echo_orders: Arc<EchoOrders>,
     pub lost_entries: Arc<Mutex<BTreeSet<ReplicaId>>>,
     /// Whether a ledger that differs halts this replica, and is not replaced.
     pub is_independent: bool,
@@ -142,6 +147,8 @@ impl<E: Engine + 'static> ReplicaThread<E> {
         if tick {
             self.show();
             self.host.observe_links(&self.mesh);
+            self.host.compare_headers(&self.ledger);
+            self.echo_orders.serve(|order| self.host.order_echo(order));
         }
         let clock = self.lease.clock;
         self.host.step(tick.then_some(|| (clock.now_ms(), self.clocks.for_blocks())));

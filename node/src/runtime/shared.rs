@@ -2,6 +2,7 @@
 
 use super::clocks::Clocks;
 use super::delays::Delays;
+use super::echo_orders::EchoOrders;
 use super::failure::Failure;
 use super::home_report::HomeReport;
 use super::lease::Lease;
@@ -76,6 +77,7 @@ pub struct Shared {
     pub failure: Arc<Failure>,
     /// The means to transfer the leadership; `None` if the protocol has none.
     pub leadership: Option<Leadership>,
+    pub(crate) echo_orders: Arc<EchoOrders>,
     /// The newest certified state.
     pub(crate) snapshots: SnapshotSource,
     /// The soundness of the ledger.

@@ -217,7 +217,7 @@ fn log(note: TransferNote) {
             );
             if let Some((table, key)) = difference {
                 let key = String::from_utf8_lossy(&key);
-                tracing::info!(table = table.name(), %key, "the first row that differed");
+                tracing::info!(table = table.name(), %key, "the first row that the transfer replaced");
             }
         }
         TransferNote::Filling(height) => {

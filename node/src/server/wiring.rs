@@ -247,6 +247,8 @@ pub(super) fn replica_thread<E: Engine + 'static>(
         own_proposals: OwnProposals::default(),
         clocks: shared.clocks.clone(),
         lost_entries: shared.lost_entries.clone(),
+        echo_orders: shared.echo_orders.clone(),
+        ledger: executor.ledger.executor().reader(),
         is_independent: shared.is_independent,
         helped: false,
         busy_at: Instant::now(),
@@ -416,6 +418,7 @@ pub(super) fn share(
         view_changes: Arc::new(ViewChanges::new(node.id)),
         clocks,
         lost_entries: Arc::default(),
+        echo_orders: Arc::default(),
     })
 }
 

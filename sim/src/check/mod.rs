@@ -17,6 +17,7 @@ pub(crate) mod claims;
 pub(crate) mod copies;
 mod disputes;
 mod durability;
+pub(crate) mod echoes;
 mod encodings;
 mod epochs;
 mod exactly_once;
@@ -64,6 +65,7 @@ use conclave_consensus::agreement::engine::{
     Checkpointed, Committed, EngineStatus, Evidence, JournalKey, Reject,
 };
 use conclave_consensus::agreement::pbft::certificate::PreparedCertificate;
+use conclave_consensus::agreement::pbft::message::Message as PbftMessage;
 use conclave_consensus::agreement::replica::JournalWrite;
 use conclave_consensus::agreement::statements::certificate::Statement;
 use conclave_consensus::agreement::tendermint::message::Message as TendermintMessage;
@@ -77,7 +79,7 @@ use conclave_consensus::common::membership::{Genesis, Membership};
 use conclave_consensus::common::message::{
     Batch, BlockHeader, CheckpointCertificate, EpochEnd, SignedRequest,
 };
-use conclave_consensus::common::types::{ClientId, Epoch, Sequence, Term, Timestamp};
+use conclave_consensus::common::types::{ClientId, Epoch, ReplicaId, Sequence, Term, Timestamp};
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::executor::Executed;
 use conclave_consensus::execution::governance::Governance;
@@ -109,6 +111,17 @@ pub enum Fact<'a> {
     },
     /// A replica that has its whole journal signed a message and sent it.
     Signed { replica: u16, key: PublicKey, signed: SignedSlot },
+    /// A rejoining replica has accepted this list of lost journals.
+    OrderedToEcho { replica: u16, lost: &'a BTreeSet<ReplicaId> },
+    /// A rejoining replica, whose ledger has this height, signed a message in the epoch of these members.
+    Echoed {
+        replica: u16,
+        key: PublicKey,
+        signed: SignedSlot,
+        message: &'a PbftMessage,
+        members: &'a Membership,
+        height: Sequence,
+    },
     /// A replica that is no traitor sends this.
     Sent { replica: u16, message: AnyMessage<'a> },
     /// A replica of Tendermint that is no traitor sends a proposal or vote, while its disk holds this journal.
@@ -274,6 +287,8 @@ pub struct Roles {
     pub traitors: BTreeSet<u16>,
     /// Whether only the traitors keep a leader from deciding in time.
     pub has_only_liars: bool,
+    /// Whether more journals are lost than replicas may fail.
+    pub loses_journals: bool,
     /// Correct clients, by key.
     pub clients: BTreeMap<ClientId, u16>,
     /// Replicas whose disks were ever lost or replaced by an old copy.
@@ -299,6 +314,7 @@ impl Roles {
             genesis,
             traitors,
             has_only_liars: false,
+            loses_journals: false,
             clients: (0..clients).map(|id| (keys::client(id).public(), id)).collect(),
             forgetful: BTreeSet::new(),
             damaged: BTreeSet::new(),
@@ -443,6 +459,7 @@ claims: claims::Claims,
         forwards: forwards::Forwards,
         bundles: bundles::Bundles,
         rejoins: rejoins::Rejoins,
+        echoes: echoes::Echoes,
         signatures: signatures::OneSignature,
         acknowledged: acknowledged::Acknowledged,
         receipts: receipts::Receipts,

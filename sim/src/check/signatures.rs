@@ -4,7 +4,7 @@
 //!
 //! It signs only with the key that a voter has in that epoch.
 //!
-//! A replica that knows that it lost its journal signs nothing but its Rejoin until the epoch that this begins. A
+//! A replica that knows that it lost its journal signs nothing but its Rejoin and echoes until the epoch that this begins. A
 //! replica whose disk was replaced by an old copy unnoticed counts among the f until then, and is not judged. One
 //! whose ledger was wrong may replace its CHECKPOINTs after a rebuild or a state transfer, and nothing else.
 
@@ -34,7 +34,14 @@ impl Check for OneSignature {
             self.signed
                 .retain(|(signer, .., signed), _| signer != replica || *signed != kind::CHECKPOINT);
         }
-        let Fact::Signed { replica, key, signed } = fact else { return Ok(()) };
+        let (replica, key, signed) = match fact {
+            Fact::Signed { replica, key, signed } => (replica, key, signed),
+            // A liar can hide how far the views had come.
+            Fact::Echoed { replica, key, signed, .. } if roles.traitors.is_empty() => {
+                (replica, key, signed)
+            }
+            _ => return Ok(()),
+        };
         if !roles.is_correct(*replica) {
             return Ok(());
         }

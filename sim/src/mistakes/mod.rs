@@ -9,6 +9,7 @@ mod bundles;
 mod collusion;
 mod coordination;
 mod disputes;
+mod echoes;
 mod headers;
 mod members;
 mod modules;
@@ -66,6 +67,8 @@ pub struct Shape {
     pub length: Length,
     /// How many of four replicas collude against an independent one, in place of all other faults.
     pub colluders: Option<u16>,
+    /// Whether more journals are lost than replicas may fail.
+    pub lost_journals: bool,
 }
 
 /// The attackers in a [`Shape`].
@@ -108,6 +111,7 @@ impl Shape {
             unequal: self.unequal,
             length: self.length,
             colluders: self.colluders,
+            lost_journals: self.lost_journals,
             plain: changes != Switch::Random,
             ..Options::default()
         }
@@ -146,6 +150,7 @@ const SEED: Shape = Shape {
     unequal: None,
     length: Length::Long,
     colluders: None,
+    lost_journals: false,
 };
 
 /// Faults, and nobody lies.
@@ -238,6 +243,7 @@ pub fn all() -> impl Iterator<Item = &'static Mistake> {
         .chain(authority::ALL)
         .chain(collusion::ALL)
         .chain(relatives::ALL)
+        .chain(echoes::ALL)
 }
 
 /// The mistakes that need no change of members.

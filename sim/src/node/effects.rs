@@ -140,6 +140,7 @@ impl<E: Simulated> Node<E> {
         if tick_due {
             process.links.tick(fabric, self.id);
             process.replica.observe_links(&process.links);
+            process.replica.compare_headers(&process.reader);
         }
         process.replica.step(tick_due.then_some(|| clocks));
         if tick_due {
@@ -410,8 +411,8 @@ impl<E: Simulated> Node<E> {
         let said = E::said(message);
         fabric.saw(&Fact::Sent { replica, message: said });
         match said {
-            AnyMessage::Pbft(message) => self.commits_itself(fabric, message),
-            AnyMessage::Tendermint(message) => self.votes_in_round(fabric, message),
+            AnyMessage::Pbft(message) => self.commits_itself(fabric, to, message),
+            AnyMessage::Tendermint(message) => self.votes_in_round(fabric, to, message),
             AnyMessage::Raft(message) => self.leads_or_stands(fabric, message),
             AnyMessage::Succession(Succession::Claim { term, .. }) => {
                 self.leaves(fabric, (0, term.0))
@@ -426,7 +427,7 @@ impl<E: Simulated> Node<E> {
 
     /// Reports a signed message of PBFT to the checks, and notes the highest CHECKPOINT, COMMIT and VIEW-CHANGE that
     /// the replica sent.
-    fn commits_itself(&mut self, fabric: &mut Fabric, message: &Message) {
+    fn commits_itself(&mut self, fabric: &mut Fabric, to: To, message: &Message) {
         let replica = self.id;
         let members = self.process.as_ref().map(|process| &process.decode_context.membership);
         if !matches!(self.lost, Some(Loss::Known | Loss::Unseen(_)))
@@ -435,12 +436,33 @@ impl<E: Simulated> Node<E> {
         {
             fabric.saw(&Fact::Signed { replica, key: self.home.key.public(), signed });
         }
+        if let Some(process) = self.process.as_ref().filter(|it| it.is_rejoining())
+            && let Some(members) = members
+            && let Some(signed) = signatures::of(message, ReplicaId(replica), members)
+            // It may pass on messages that it signed before the loss.
+            && matches!(to, To::Others)
+            && !matches!(message, Message::Proposed(_) | Message::NewView(_))
+            && signed.epoch == members.epoch.0
+        {
+            let height = process.ledger.executor().height();
+            fabric.saw(&Fact::Echoed {
+                replica,
+                key: self.home.key.public(),
+                signed,
+                message,
+                members,
+                height,
+            });
+        }
         match message {
             Message::Checkpoint(vote) => {
                 self.vouched = self.vouched.max(vote.value.checkpoint.height);
             }
             Message::Commit(vote) => {
                 self.committed = self.committed.max(vote.statement.sequence);
+                if fabric.checks.roles().loses_journals && !vote.statement.is_nil() {
+                    self.commits.insert(vote.statement);
+                }
             }
             Message::ViewChange(change) if change.value().replica.0 == replica => {
                 let change = change.value();
@@ -451,9 +473,14 @@ impl<E: Simulated> Node<E> {
     }
 
     /// Reports a signed message of Tendermint to the checks, with the journal as it is durable now.
-    fn votes_in_round(&mut self, fabric: &mut Fabric, message: &tendermint::message::Message) {
+    fn votes_in_round(
+        &mut self,
+        fabric: &mut Fabric,
+        to: To,
+        message: &tendermint::message::Message,
+    ) {
         if let Some(counterpart) = AnyMessage::Tendermint(message).in_pbft_terms() {
-            self.commits_itself(fabric, &counterpart);
+            self.commits_itself(fabric, to, &counterpart);
         }
         let (Some((kind, vote)), Some(status)) = (message.vote(), self.status()) else { return };
         let (replica, statement, stable) = (self.id, vote.statement, status.stable);

@@ -47,7 +47,7 @@ use conclave_consensus::host::{
     LedgerTask, Notices, ReplicaEvent, ReplicaHost, Retention, TransferHost,
 };
 use conclave_crypto::digest::Digest;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -234,6 +234,8 @@ pub struct Node<E: Simulated = Pbft> {
     pub epoch: u64,
     /// The highest sequence at which it sent COMMIT.
     pub committed: Sequence,
+    /// All its COMMITs, in a run that loses too many journals.
+    pub(crate) commits: BTreeSet<Statement>,
     /// The newest epoch and view for which it sent VIEW-CHANGE. With Tendermint, the epoch of the last round that
     /// failed, and the number of all that did.
     pub left: (u64, u64),
@@ -289,6 +291,7 @@ impl<E: Simulated> Node<E> {
             vouched: Sequence(0),
             epoch: 0,
             committed: Sequence(0),
+            commits: BTreeSet::new(),
             left: (0, 0),
             votes: VecDeque::new(),
             flipped: false,

@@ -5,9 +5,11 @@
 //! The code under test is [`Replica`](conclave_consensus::agreement::replica::Replica), which the node uses too.
 
 use conclave_consensus::agreement::engine::{
-    After, Committed, DecodeContext, Effect, Engine, EngineStatus, Input, Record, Reject,
+    After, Committed, DecodeContext, Effect, Engine, EngineStatus, HeaderLookup, Input, Record,
+    Reject,
 };
 use conclave_consensus::agreement::links::Links;
+use conclave_consensus::agreement::lost_journals::{EchoOrder, EchoRefusal, EchoState};
 use conclave_consensus::agreement::replica::JournalWrite;
 use conclave_consensus::common::membership::{Member, Membership};
 use conclave_consensus::common::types::{ClientId, ReplicaId, SessionId};
@@ -111,6 +113,14 @@ impl<E: Engine> Engine for Counted<E> {
 
     fn observe_links(&mut self, links: &dyn Links) {
         self.engine.observe_links(links);
+    }
+
+    fn compare_headers(&mut self, header_at: &HeaderLookup<'_>) {
+        self.engine.compare_headers(header_at);
+    }
+
+    fn order_echo(&mut self, order: &EchoOrder) -> Result<EchoState, EchoRefusal> {
+        self.engine.order_echo(order)
     }
 
     fn abandon_session(&mut self, client: ClientId, session: SessionId) {

@@ -5,8 +5,8 @@ use crate::adversary::{self, splicer};
 use crate::application::Workload;
 use crate::operators::Wish;
 use Feature::{
-    Attack, Bursts, Changes, Coordination, Faults, Haste, Independence, Module, NativeApplication,
-    Pruning, Seals, SlowLinks, Splicer, Story, Unequal,
+    Attack, Bursts, Changes, Coordination, Faults, Haste, Independence, LostJournals, Module,
+    NativeApplication, Pruning, Seals, SlowLinks, Splicer, Story, Unequal,
 };
 use clap::ValueEnum;
 use conclave_config::Protocol;
@@ -40,6 +40,8 @@ pub enum Feature {
     Splicer,
     /// Faults that wait for each other.
     Story,
+    /// More journals are lost than replicas may fail, and their replicas echo the survivors.
+    LostJournals,
     /// Hosts have little bandwidth, and clients write large values.
     SlowLinks,
     /// Clients or members are unequal.
@@ -61,8 +63,9 @@ impl Feature {
             }
             (Faults | Bursts | Independence | Attack | Splicer, SlowLinks) => None,
             (_, SlowLinks) => Some(
-                "a run with slow links counts the copies of each value, so it has no story, haste, change, pruning, coordination, seal or application",
+                "a run with slow links counts the copies of each value, so it has no story, lost journals, haste, change, pruning, coordination, seal or application",
             ),
+            (Story, LostJournals) => Some("a story counts on a quorum with journals"),
             (NativeApplication, Module) => Some("a run has one application"),
             (Attack, Splicer) => Some("a run has one chosen attack"),
             _ => None,
@@ -72,7 +75,8 @@ impl Feature {
     /// Whether this protocol has it.
     #[must_use]
     pub fn occurs_with(self, protocol: Protocol) -> bool {
-        protocol != Protocol::Raft || !matches!(self, Attack | Splicer | Independence | Haste)
+        protocol != Protocol::Raft
+            || !matches!(self, Attack | Splicer | Independence | Haste | LostJournals)
     }
 }
 
@@ -89,6 +93,7 @@ impl Options {
         match feature {
             Faults => self.story == StoryChoice::Rare,
             Bursts => self.bursts,
+            LostJournals => self.lost_journals,
             Haste => self.hasty,
             Pruning => self.pruning == Switch::Always,
             Coordination => is_on(self.coordination, attack.is_some_and(coordination::attacks_it)),
@@ -120,7 +125,7 @@ impl Options {
     /// Whether these options leave this feature to the seed.
     pub(super) fn leaves_open(&self, feature: Feature) -> bool {
         let is_open = match feature {
-            Faults | Bursts | Haste => !self.calm,
+            Faults | Bursts | Haste | LostJournals => !self.calm,
             Pruning => self.pruning == Switch::Random,
             Coordination => self.coordination == Switch::Random,
             Changes => self.changes == Switch::Random,
@@ -153,6 +158,7 @@ impl Plan {
         let has = |feature: &Feature| match feature {
             Faults => !self.faults.is_empty(),
             Bursts => self.bursts.is_some(),
+            LostJournals => self.lost_journals.is_some(),
             Haste => self.hasty,
             Pruning => self.retentions.iter().any(Option::is_some),
             Coordination => self.coordination.is_some(),

@@ -11,6 +11,7 @@ mod faults;
 mod features;
 mod independence;
 pub mod long;
+pub mod lost_journals;
 pub mod members;
 mod options;
 mod pruning;
@@ -28,6 +29,7 @@ pub use options::{Attackers, Options, StoryChoice, Switch, protocol_arguments};
 use self::coordination::CoordinationPlan;
 use self::everyday::Everyday;
 use self::faults::{FaultPicker, weather};
+use self::lost_journals::LossPlan;
 use self::members::MemberPlan;
 use self::short::Length;
 use self::slow_links::Bandwidth;
@@ -72,6 +74,8 @@ pub struct Plan {
     pub independent: Vec<u16>,
     /// Decides which starts a crash or a stop follows at once, in a run with such bursts.
     pub bursts: Option<Random>,
+    /// The loss of more journals than replicas may fail, if the run has one.
+    pub lost_journals: Option<LossPlan>,
     /// The limits in the genesis.
     pub limits: Limits,
     /// Time between two ticks of a process, microseconds.
@@ -150,6 +154,9 @@ impl Plan {
         application::add(&mut plan, options);
         if options.independent {
             independence::add(&mut plan);
+        }
+        if options.lost_journals {
+            lost_journals::add(&mut plan);
         }
         plan
     }
@@ -251,6 +258,7 @@ impl Plan {
             unequal: None,
             independent: Vec::new(),
             bursts: None,
+            lost_journals: None,
             limits,
             tick,
             speeds,
@@ -293,6 +301,7 @@ impl Plan {
         let attacks = self.traitors.iter().map(|(_, attacks)| attacks).chain(joiners).flatten();
         attacks.chain(&self.hostile).all(|attack| keeping::MODEST.contains(attack))
             && self.faults.is_empty()
+            && self.lost_journals.is_none()
             && self.conditions.are_fair()
             && !self.hasty
             && self.bandwidth.is_none()

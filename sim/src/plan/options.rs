@@ -76,6 +76,8 @@ pub struct Options {
     pub seals: bool,
     /// Whether in every run starts are followed at once by crashes and stops.
     pub bursts: bool,
+    /// Whether in every run more journals are lost than replicas may fail.
+    pub lost_journals: bool,
     /// Whether the seed adds no [`Feature`](super::Feature) to those that are asked for.
     pub plain: bool,
     /// How many of four replicas [collude](crate::world::collusion) against an independent one, in place of all other faults.
@@ -164,6 +166,7 @@ impl Options {
             flag("calm", self.calm),
             flag("hasty", self.hasty),
             flag("bursts", self.bursts),
+            flag("lost-journals", self.lost_journals),
             flag("seals", self.seals),
             flag("independent", self.independent),
             flag("plain", self.plain),
@@ -179,7 +182,7 @@ impl Options {
             StoryChoice::Nothing | StoryChoice::Rare if self.protocol == Protocol::Raft => {
                 crashes::story(seed).filter(|_| !self.calm)
             }
-            StoryChoice::Nothing | StoryChoice::Rare if self.calm => None,
+            StoryChoice::Nothing | StoryChoice::Rare if self.calm || self.lost_journals => None,
             StoryChoice::Nothing | StoryChoice::Rare if self.protocol.rotates() => {
                 rounds::story(seed)
             }

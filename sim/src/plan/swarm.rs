@@ -5,7 +5,7 @@
 //! sure. Seeds take these in turn, and likewise the attacks, stories and changes, so that a few hundred have tried them all.
 
 use super::features::Feature::{
-    self, Attack, Bursts, Changes, Coordination, Faults, Haste, Independence, Module,
+    self, Attack, Bursts, Changes, Coordination, Faults, Haste, Independence, LostJournals, Module,
     NativeApplication, Pruning, Seals, SlowLinks, Splicer, Story, Unequal,
 };
 use super::short::Length;
@@ -57,10 +57,16 @@ fn frequency(feature: Feature) -> Frequency {
         Attack => (14, 200, 0),
         Splicer => (4, 80, 0),
         Story => (7, 60, 0),
+        LostJournals => (0, 80, 40),
         SlowLinks => (2, 0, 0),
         Unequal => (1, 0, 0),
     };
     Frequency { turns, short_permille, long_permille }
+}
+
+fn permille(feature: Feature, is_long: bool) -> u64 {
+    let Frequency { short_permille, long_permille, .. } = frequency(feature);
+    if is_long { long_permille } else { short_permille }
 }
 
 /// Adds the features of this seed to the given options, and decides whether the run is long or short.
@@ -72,6 +78,11 @@ pub(super) fn draw(seed: u64, given: &Options) -> Options {
     if !given.plain {
         let focus = if is_long { None } else { focus(seed, given) };
         mix(&mut options, focus, &mut Random::new(seed ^ u64::from_le_bytes(*b"swarming")));
+        // A generator of its own leaves the other runs as they would be without this feature.
+        let random = &mut Random::new(seed ^ u64::from_le_bytes(*b"echoing."));
+        if random.chance(permille(LostJournals, is_long)) && admits(&options, LostJournals) {
+            add(&mut options, LostJournals, 0, random);
+        }
     }
     if !is_long {
         options.replicas = options.replicas.or(Some(fewest_replicas(&options)));
@@ -99,9 +110,8 @@ fn focus(seed: u64, given: &Options) -> Option<(Feature, usize)> {
 fn mix(options: &mut Options, focus: Option<(Feature, usize)>, random: &mut Random) {
     let (is_long, density) = (options.length == Length::Long, *random.pick(&DENSITIES));
     let mut drawn = Vec::from_iter(focus);
-    for feature in Feature::value_variants().iter().copied() {
-        let Frequency { short_permille, long_permille, .. } = frequency(feature);
-        if random.chance(density * if is_long { long_permille } else { short_permille }) {
+    for feature in Feature::value_variants().iter().copied().filter(|it| *it != LostJournals) {
+        if random.chance(density * permille(feature, is_long)) {
             drawn.push((feature, random.index(1 << 16)));
         }
     }
@@ -129,6 +139,7 @@ fn add(options: &mut Options, feature: Feature, turn: usize, random: &mut Random
         }
         Faults => {}
         Bursts => options.bursts = true,
+        LostJournals => options.lost_journals = true,
         Haste => options.hasty = true,
         Pruning => options.pruning = Switch::Always,
         Coordination => options.coordination = Switch::Always,

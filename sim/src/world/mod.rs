@@ -7,6 +7,7 @@
 pub(crate) mod backups;
 pub(crate) mod browsing;
 pub mod collusion;
+pub(crate) mod lost_journals;
 mod members;
 mod proving;
 mod quiet;
@@ -19,6 +20,7 @@ pub(crate) mod unequal;
 mod waiters;
 
 use self::browsing::Visitor;
+use self::lost_journals::LostJournals;
 use self::members::Changing;
 use self::seals::Sealing;
 use self::slow_links::SlowRun;
@@ -115,6 +117,8 @@ pub struct World<E: Simulated = Pbft> {
     pub history: History,
     faults: Vec<Option<Fault>>,
     bursts: Option<Random>,
+    lost_journals: Option<LostJournals>,
+    prunes: bool,
     story: Option<Box<dyn Story<E>>>,
     /// When the story ends at the latest, microseconds.
     told_by: u64,
@@ -179,7 +183,12 @@ impl<E: Simulated> World<E> {
         let n = n + plan.members.as_ref().map_or(0, |members| members.spares.len() as u16);
         let traitors = plan.traitors.iter().map(|(id, _)| *id).collect();
         let roles = Roles::new(Arc::clone(&genesis), traitors, plan.clients.len() as u16);
-        let roles = Roles { replicas: n, has_only_liars, ..roles };
+        let roles = Roles {
+            replicas: n,
+            has_only_liars,
+            loses_journals: plan.lost_journals.is_some(),
+            ..roles
+        };
         let mut fabric = Fabric::new(genesis, connections, random.fork(), Checks::all(roles));
         fabric.links.conditions = conditions;
         fabric.application = plan.application;
@@ -243,6 +252,8 @@ impl<E: Simulated> World<E> {
             history: History::default(),
             faults,
             bursts: None,
+            lost_journals: plan.lost_journals.map(LostJournals::new),
+            prunes: !plan.retentions.is_empty(),
             story,
             told_by,
             told_whole: false,
@@ -294,6 +305,7 @@ impl<E: Simulated> World<E> {
             self.dispatch(event);
             self.keep_primary();
             self.tell();
+            self.lose_journals();
             if let Some(visitor) = self.visitor.as_mut().filter(|it| it.is_due(self.fabric.now)) {
                 visitor.visit(&mut self.fabric, &self.nodes);
             }
@@ -303,7 +315,9 @@ impl<E: Simulated> World<E> {
                 self.strike(Fault::Blackout { down: 10_000 });
             }
         }
-        if self.fabric.checks.violation().is_none() {
+        if self.fabric.checks.violation().is_none()
+            && !self.lost_journals.as_ref().is_some_and(LostJournals::is_abandoned)
+        {
             self.judge();
         }
     }
@@ -502,7 +516,10 @@ impl<E: Simulated> World<E> {
 
     fn start(&mut self, id: u16) {
         let node = &mut self.nodes[usize::from(id)];
-        if node.is_up() || node.home.standing != Standing::Serving {
+        if node.is_up()
+            || node.home.standing != Standing::Serving
+            || self.lost_journals.as_ref().is_some_and(|it| it.keeps_down(id))
+        {
             return;
         }
         let trusted = node.is_faulty() && !std::mem::take(&mut node.must_keep_journal);
@@ -620,7 +637,9 @@ impl<E: Simulated> World<E> {
     /// Whether this replica may lose data: it is not faulty yet, and fewer than f replicas are.
     fn may_lose(&self, id: u16) -> bool {
         let node = &self.nodes[usize::from(id)];
-        !node.is_faulty() && self.faulty() < self.tolerated()
+        !node.is_faulty()
+            && self.faulty() < self.tolerated()
+            && self.lost_journals.as_ref().is_none_or(LostJournals::allows_losses)
     }
 
     fn heal(&mut self) {
@@ -654,6 +673,11 @@ impl<E: Simulated> World<E> {
     /// Checks whether clients have their answers in time, and whether replicas have caught up.
     fn watch(&mut self) {
         let Some(healed) = self.healed_at else { return };
+        let Some(rejoined) = self.lost_journals.as_ref().map_or(Some(0), LostJournals::over_at)
+        else {
+            return self.fabric.schedule(WATCH, Event::Watch);
+        };
+        let healed = healed.max(rejoined);
         let now = self.fabric.now;
         // On slow links a learned timeout is as long as a transfer, and those are counted instead. Raft's has a cap,
         // which the bound includes.

@@ -86,6 +86,7 @@ pub(super) fn has_only_liars(plan: &Plan) -> bool {
         && plan.hostile.is_empty()
         && !plan.hasty
         && plan.story.is_none()
+        && plan.lost_journals.is_none()
         && plan.members.is_none()
         && plan.speeds.iter().all(|speed| speed.checkpoint == 0)
         && plan

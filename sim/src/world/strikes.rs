@@ -269,7 +269,7 @@ impl<E: Simulated> World<E> {
     }
 
     /// Notes that this replica may contradict itself from now on, and lets it start again.
-    fn forget(&mut self, id: u16) {
+    pub(super) fn forget(&mut self, id: u16) {
         self.fabric.checks.roles_mut().forgetful.insert(id);
         self.fabric.saw(&Fact::DisksReplaced { replica: id });
         let after = self.fabric.random.between(1, 200) * 1000;

@@ -9,8 +9,9 @@ use conclave_consensus::execution::applications::{Build, Version};
 use conclave_consensus::execution::governance::{Deploy, Motion, Overview};
 use conclave_crypto::digest::Digest;
 
-use super::ask;
 use super::checks::SILENCE;
+use super::taken_over::TakenOver;
+use super::{ask, module_file, rehearsal};
 use crate::cli::output::Failure;
 
 /// A voter, and its program's build of a version.
@@ -58,14 +59,24 @@ pub(super) async fn require_code(
     judge(&version_of(deploy), digest, &programs, is_own)
 }
 
-/// The reserved prefix whose rows this motion gives to an application, if it does.
+/// The rows that this motion gives to an application, if it does. Only the setup of a given `module` is examined.
 pub(super) async fn taken_over(
     client: &Client,
+    overview: &Overview,
     motion: &Motion,
-) -> Result<Option<String>, Failure> {
+    module: Option<&[u8]>,
+) -> Result<Option<TakenOver>, Failure> {
     let Some((deploy, _)) = motion.deployment() else { return Ok(None) };
     let known = ask::applications(client).await?.0.remove(&deploy.application);
-    Ok(known.filter(|known| known.version.is_none()).map(|known| known.prefix))
+    let Some(reserved) = known.filter(|known| known.version.is_none()) else { return Ok(None) };
+    let is_cumulative = match module.filter(|_| motion.module().is_some()) {
+        Some(bytes) => {
+            let module = module_file::load(&deploy.application, deploy.version, bytes)?;
+            rehearsal::is_cumulative(client, overview, deploy, module).await?
+        }
+        None => false,
+    };
+    Ok(Some(TakenOver { prefix: reserved.prefix, is_cumulative }))
 }
 
 async fn programs(

@@ -169,7 +169,7 @@ impl Approve {
             recover::compare(client, overview, &proposal.motion, self.state.as_deref()).await?;
             module_file::compare(&proposal.motion, self.module.clone()).await?;
             let vote = vote::approval(client, overview, proposal, self.force).await?;
-            self.rows.show(vote.taken_over.as_deref(), common).await?;
+            self.rows.show(vote.taken_over.as_ref(), common).await?;
             Ok(Decision::of_vote(vote, proposal.motion.to_string(), client.genesis()))
         })
         .await

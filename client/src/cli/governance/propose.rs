@@ -292,7 +292,7 @@ impl Propose {
             };
             let subject = motion.to_string();
             let vote = vote::proposal(client, overview, (motion, evidence), force).await?;
-            rows.show(vote.taken_over.as_deref(), common).await?;
+            rows.show(vote.taken_over.as_ref(), common).await?;
             Ok(Decision::of_vote(vote, subject, client.genesis()))
         })
         .await

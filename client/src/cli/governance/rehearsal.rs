@@ -2,7 +2,7 @@
 //!
 //! A module runs here. Native code exists only in the replicas' programs, so they are asked.
 
-use conclave_application::host::{Environment, Invocation, Rows, Visitor};
+use conclave_application::host::{Environment, Invocation, Rows, Visitor, Writes};
 use conclave_application::{Input, Refused, fuel};
 use conclave_client_lib::applications::reason_with;
 use conclave_client_lib::client::Client;
@@ -68,8 +68,7 @@ async fn run(
     let listed = ask::send(client, &Operation::ListApplications).await?;
     let Reply::Applications(mut deployments) = listed.reply else { return Err(ask::unexpected()) };
     let known = deployments.0.remove(&deploy.application);
-    let (previous, limits) =
-        (known.as_ref().and_then(|it| it.version), &overview.configuration.limits);
+    let previous = known.as_ref().and_then(|it| it.version);
     // The cluster denies this with better words than the module would.
     if previous >= Some(deploy.version) {
         return Ok((Advice::Rehearsed(Ok(())), None));
@@ -80,21 +79,8 @@ async fn run(
     {
         return Ok((refusal, None));
     }
-    let has_more_fuel = overview.configuration.has(ClusterVersion::FOURTH);
-    let environment = Environment {
-        height: listed.height.next().0,
-        time_ms: UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64,
-        key_bytes_max: (limits.key_bytes_max as usize).saturating_sub(deploy.prefix.len()),
-        value_bytes_max: limits.value_bytes_max as usize,
-        fuel: if has_more_fuel { fuel::MODULE_MAX } else { fuel::CALL_MAX },
-    };
-    let rows = RemoteRows {
-        client: client.clone(),
-        runtime: Handle::current(),
-        application: known.map(|_| deploy.application),
-        organizations: overview.governance.organizations.keys().cloned().collect(),
-        is_incomplete: Cell::new(false),
-    };
+    let environment = environment(overview, &deploy, listed.height.next().0);
+    let rows = RemoteRows::new(client, overview, known.map(|_| deploy.application));
     run_blocking(move || {
         let ran = module.run(&rows, environment, Invocation::Deploy(previous, &deploy.setup));
         let (run, remark) =
@@ -119,6 +105,48 @@ async fn run(
     .await
 }
 
+/// Whether a second run of this setup changes a row, as one that issues money does. Both runs begin without any rows.
+pub(super) async fn is_cumulative(
+    client: &Client,
+    overview: &Overview,
+    deploy: &Deploy,
+    module: Module,
+) -> Result<bool, Failure> {
+    let (rows, environment, setup) = (
+        RemoteRows::new(client, overview, None),
+        environment(overview, deploy, 1),
+        deploy.setup.clone(),
+    );
+    run_blocking(move || {
+        let writes = |before: &Writes| {
+            let ran = module.run(
+                &Written { rows: &rows, writes: before },
+                environment,
+                Invocation::Deploy(None, &setup),
+            );
+            ran.ok()
+                .filter(|(run, _)| run.reply.is_ok())
+                .map(|(run, _)| run.writes)
+                .unwrap_or_default()
+        };
+        let first = writes(&Writes::default());
+        Ok(writes(&first).iter().any(|(key, value)| first.get(key).unwrap_or(&None) != value))
+    })
+    .await
+}
+
+fn environment(overview: &Overview, deploy: &Deploy, height: u64) -> Environment {
+    let (limits, has_more_fuel) =
+        (&overview.configuration.limits, overview.configuration.has(ClusterVersion::FOURTH));
+    Environment {
+        height,
+        time_ms: UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64,
+        key_bytes_max: (limits.key_bytes_max as usize).saturating_sub(deploy.prefix.len()),
+        value_bytes_max: limits.value_bytes_max as usize,
+        fuel: if has_more_fuel { fuel::MODULE_MAX } else { fuel::CALL_MAX },
+    }
+}
+
 /// Runs the module's `check` on the rows as its `deploy` leaves them, and returns a warning unless they pass.
 fn check(
     module: &Module,
@@ -136,6 +164,19 @@ fn check(
             "the module's `check` refuses the rows that it would take over: {}",
             reason_with(&why, None)
         )),
+    }
+}
+
+impl RemoteRows {
+    fn new(client: &Client, overview: &Overview, application: Option<String>) -> Self {
+        let organizations = overview.governance.organizations.keys().cloned().collect();
+        Self {
+            client: client.clone(),
+            runtime: Handle::current(),
+            application,
+            organizations,
+            is_incomplete: Cell::new(false),
+        }
     }
 }
 

@@ -7,6 +7,7 @@ use clap::Args;
 use conclave_client_lib::browse::Browser;
 use conclave_client_lib::client::Client;
 use conclave_client_lib::text::{cell, shown};
+use conclave_config::ExitCode;
 use conclave_config::home::client_config::ClientHome;
 use conclave_consensus::common::types::{ClientId, Sequence};
 use conclave_consensus::execution::governance::Operation;
@@ -27,6 +28,9 @@ const VALUE_SHOWN_MAX: usize = 100;
 /// The most blocks that are fetched. Those with the fewest rows come first, since a stray row is most likely there.
 const BLOCKS_MAX: usize = 1000;
 
+const REPEATED_SETUP: &str = "no vote was cast: this setup changes rows each time it runs, so on recovered rows it would repeat what it \
+    did in the old cluster, such as issuing money; propose a setup that adds nothing, or add --force";
+
 /// Keys, with the start of their values.
 type Rows = BTreeMap<Vec<u8>, String>;
 
@@ -39,6 +43,13 @@ enum Source {
     Recovery,
 }
 
+/// The reserved prefix whose rows a deployment gives to an application.
+pub(in crate::cli) struct TakenOver {
+    pub(super) prefix: String,
+    /// Whether the setup must not run on rows that it has run on before.
+    pub(super) is_cumulative: bool,
+}
+
 /// The client with which an owner, who cannot run transactions, sees the rows that an application takes over.
 #[derive(Debug, Default, Args)]
 pub(super) struct RowReader {
@@ -48,9 +59,13 @@ pub(super) struct RowReader {
 }
 
 impl RowReader {
-    /// Shows the rows under this prefix, if there is one.
-    pub(super) async fn show(&self, prefix: Option<&str>, common: &Common) -> Result<(), Failure> {
-        let Some(prefix) = prefix else { return Ok(()) };
+    /// Shows the rows that are taken over, if any. Refuses a setup that would add to recovered rows what they already have.
+    pub(super) async fn show(
+        &self,
+        rows: Option<&TakenOver>,
+        common: &Common,
+    ) -> Result<(), Failure> {
+        let Some(TakenOver { prefix, is_cumulative }) = rows else { return Ok(()) };
         let quoted = shown(prefix, 80);
         let reader = self.reader.as_ref().ok_or_else(|| {
             Failure::invalid(format!(
@@ -80,6 +95,15 @@ impl RowReader {
             ));
         } else if sources.len() > 1 || sources.contains_key(&Source::Unknown) {
             warn("these rows are not known to have one author; check each group before you vote");
+        }
+        // The blocks of a recovery may have been pruned.
+        if sources.contains_key(&Source::Recovery) || sources.contains_key(&Source::Unknown) {
+            if *is_cumulative {
+                return Err(Failure::new(ExitCode::Refused, REPEATED_SETUP));
+            }
+            warn(
+                "the setup must not add anything that recovered rows already have, such as opening balances",
+            );
         }
         Ok(())
     }

@@ -11,6 +11,7 @@ use conclave_consensus::execution::governance::{
 };
 use conclave_module::Module;
 
+use super::taken_over::TakenOver;
 use super::{
     addresses, ask, checks, consequences, deploying, module_file, newcomer, prefixes, readiness,
     rehearsal, repeated, report,
@@ -26,7 +27,7 @@ pub(in crate::cli) struct Vote {
     /// The consequences that the motion's words do not show.
     pub(in crate::cli) warnings: Vec<String>,
     /// The reserved prefix whose rows an application takes over. The owner has to see them before the vote is sent.
-    pub(in crate::cli) taken_over: Option<String>,
+    pub(in crate::cli) taken_over: Option<TakenOver>,
     pub(super) is_for_module: bool,
 }
 
@@ -46,7 +47,9 @@ pub(in crate::cli) async fn proposal(
     } else if repeated::is_in_force(overview, &motion) {
         warnings.push("already done: this proposal changes nothing".to_owned());
     }
-    let taken_over = deploying::taken_over(client, &motion).await?;
+    let taken_over =
+        deploying::taken_over(client, overview, &motion, evidence.as_deref().filter(|_| !force))
+            .await?;
     let is_for_module = motion.module().is_some();
     let operation = Operation::Propose { motion, evidence: evidence.unwrap_or_default() };
     ask::require_version(overview, &operation)?;
@@ -69,7 +72,13 @@ pub(in crate::cli) async fn approval(
     }
     let proven = proven(client, &proposal.motion, evidence.as_deref())?;
     let warnings = check(client, overview, (&proposal.motion, evidence.as_deref()), force).await?;
-    let taken_over = deploying::taken_over(client, &proposal.motion).await?;
+    let taken_over = deploying::taken_over(
+        client,
+        overview,
+        &proposal.motion,
+        evidence.as_deref().filter(|_| !force),
+    )
+    .await?;
     Ok(Vote {
         operation: Operation::Approve(proposal.id),
         proven,

@@ -10,7 +10,7 @@ use super::findings::{Cluster, Diagnosis, Finding, Severity, examine};
 use super::governance_status::Survey;
 use super::protection::Protection;
 use super::status::json_rows;
-use super::{refusal, sealed, went_back};
+use super::{refusal, sealed, uncompared, went_back};
 use crate::cli::common::Common;
 use crate::cli::output::{Failure, Format, print, print_json, printable};
 
@@ -45,6 +45,9 @@ impl Doctor {
         let at = usize::from(takes_writes != Some(true));
         findings.splice(at..at, survey.differences());
         findings.extend(survey.findings());
+        if genesis.faults().replicas_may_lie() {
+            findings.extend(Box::pin(uncompared::check(&cluster, common)).await);
+        }
         let protection = Protection::of(&client, rows);
         findings.extend(protection.findings.iter().cloned());
         if takes_writes == Some(true) && protection.can_be_served {

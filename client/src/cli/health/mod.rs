@@ -8,5 +8,6 @@ mod protection;
 mod refusal;
 mod sealed;
 pub(crate) mod status;
+mod uncompared;
 mod verdict;
 mod went_back;

@@ -29,8 +29,15 @@ pub(crate) fn verdict(rows: &[DetailedStatus], faults: Faults) -> Result<(), Fai
             ),
         ));
     }
-    let forgot =
-        answers().filter(|status| FORGOT.iter().any(|role| status.engine.has_role(*role))).count();
+    let has_forgotten =
+        |status: &NodeStatus| FORGOT.iter().any(|role| status.engine.has_role(*role));
+    let forgot = answers().filter(|status| has_forgotten(status)).count();
+    let lost = |with_silent| {
+        let lost = rows
+            .iter()
+            .filter(|row| row.replica.status.as_deref().map_or(with_silent, has_forgotten));
+        Vec::from_iter(lost.map(|row| row.replica.member.id.to_string()))
+    };
     let working = answers().filter(|status| status.engine.normal).count();
     let disputed = rows.iter().filter(|row| is_disputed(row)).count();
     let connectivity = Connectivity::new(rows, faults);
@@ -48,8 +55,8 @@ pub(crate) fn verdict(rows: &[DetailedStatus], faults: Faults) -> Result<(), Fai
         format!(
             "{forgot} of {all} replicas lost their journals, and {quorum} that did not are needed to let them vote again: \
              waiting does not help. Are their disks mounted? A replica takes its old journal back when it starts with it. If \
-             the journals are gone, the operators have to start a new cluster from the highest ledger, see \"More journals are \
-             lost than replicas may fail\" in docs/operate/incidents.md"
+             the journals are gone, {}",
+            remedy(&lost(false), all, quorum)
         )
     } else if all - disputed < faults.of(all).f_plus_one() {
         // Disputed replicas still vote, but a write needs the replies of f+1 others.
@@ -61,7 +68,8 @@ pub(crate) fn verdict(rows: &[DetailedStatus], faults: Faults) -> Result<(), Fai
     } else if answered - forgot < quorum {
         format!(
             "{working} of {all} replicas vote, {quorum} make a quorum; those that lost their journals can rejoin only when \
-             a quorum of the others runs: start the replicas that do not reply"
+             a quorum of the others runs: start the replicas that do not reply. If their journals are gone too, {}",
+            remedy(&lost(true), all, quorum)
         )
     } else if working < quorum {
         format!(
@@ -81,6 +89,17 @@ pub(crate) fn verdict(rows: &[DetailedStatus], faults: Faults) -> Result<(), Fai
         printable_start(reason, REASON_CHARACTERS_MAX)
     };
     Err(Failure::new(ExitCode::Interrupted, message))
+}
+
+/// The advice for a cluster in which these voters have lost their journals, and the others are not a quorum.
+fn remedy(lost: &[String], voters: usize, quorum: usize) -> String {
+    let step = if lost.len() < quorum {
+        let (needed, list) = (quorum - (voters - lost.len()), lost.join(","));
+        format!("run `conclave-node rejoin --lost {list}` for {needed} of these replicas")
+    } else {
+        "the operators have to move the keys to a new cluster".to_owned()
+    };
+    format!("{step}; see the first table of docs/operate/incidents.md")
 }
 
 /// The greatest height that f+1 replicas report to have reached. A single lying replica thus cannot make all others

@@ -2,19 +2,23 @@
 
 use super::facts::{self, Verified};
 use super::receipt_reading::verify;
+use crate::cli::cluster::node::{node_binary, run_node};
 use crate::cli::common::{Common, STATUS_TIMEOUT, closing, require_proofs};
 use crate::cli::output::{Failure, Format, print, print_json, printable, warn};
 use clap::Args;
 use conclave_client_lib::Client;
 use conclave_client_lib::browse::{BrowseError, Browser, Comparison};
-use conclave_config::ExitCode;
+use conclave_config::home::node_config::NodeSettings;
+use conclave_config::{ExitCode, genesis};
 use conclave_consensus::clients::receipt::{Demand, Facts};
-use conclave_consensus::common::membership::Member;
+use conclave_consensus::common::membership::{Genesis, Member};
+use conclave_consensus::common::types::{ReplicaId, Sequence};
 use serde_json::{Value, json};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// Arguments of `receipt check`.
 #[derive(Debug, Args)]
+#[command(after_help = "--home may be that of your replica, even a stopped one.")]
 pub(super) struct Check {
     /// The receipt or disclosure
     receipt: PathBuf,
@@ -22,10 +26,10 @@ pub(super) struct Check {
 
 impl Check {
     pub(super) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
-        let client = common.connect()?;
-        require_proofs(client.genesis(), "receipts")?;
+        let source = Source::of(common)?;
+        require_proofs(source.genesis(), "receipts")?;
         // Exit code 1 is kept for a contradiction, which a damaged file does not show.
-        let verified = verify(&self.receipt, client.genesis(), &[], &Demand::default()).map_err(
+        let verified = verify(&self.receipt, source.genesis(), &[], &Demand::default()).map_err(
             |failure| {
                 if failure.code == ExitCode::Error {
                     Failure::invalid(failure.message)
@@ -34,7 +38,7 @@ impl Check {
                 }
             },
         )?;
-        let confirmation = confirm(&client, &verified).await;
+        let confirmation = confirm(&source, &verified).await;
         if common.format(Format::Simple) == Format::Json {
             let failure = confirmation.as_ref().err();
             print_json(&json!({
@@ -57,25 +61,67 @@ impl Check {
     }
 }
 
-/// The sentence with which an own replica confirms a request and its result.
-async fn confirm(client: &Client, verified: &Verified<'_>) -> Result<String, Failure> {
-    let cannot_tell = |why: String| Failure::new(ExitCode::Unreachable, why);
-    let compare = async {
-        let comparison = Browser::open(client).await?.compare(&verified.file).await?;
-        if let Comparison::Same(replica) = &comparison {
-            warn_unless_independent(client, replica).await;
+/// The way to the own replica's blocks.
+enum Source<'a> {
+    Client(Client),
+    /// The files of a replica, which may have halted.
+    Home(&'a Path, Box<(NodeSettings, Genesis)>),
+}
+
+impl<'a> Source<'a> {
+    fn of(common: &'a Common) -> Result<Self, Failure> {
+        let Some(home) = common.node_home() else { return common.connect().map(Self::Client) };
+        let settings = NodeSettings::of_home(home)?;
+        let genesis = genesis::load(&settings.config.genesis)?;
+        Ok(Self::Home(home, Box::new((settings, genesis))))
+    }
+
+    fn genesis(&self) -> &Genesis {
+        match self {
+            Self::Client(client) => client.genesis(),
+            Self::Home(_, files) => &files.1,
         }
-        Ok::<_, BrowseError>(comparison)
-    };
+    }
+
+    /// The own replica that has the receipt's block; `None` if it has another.
+    async fn compare(&self, verified: &Verified<'_>) -> Result<Option<ReplicaId>, Failure> {
+        match self {
+            Self::Client(client) => {
+                let compare = async {
+                    let Comparison::Same(replica) =
+                        Browser::open(client).await?.compare(&verified.file).await?
+                    else {
+                        return Ok::<_, BrowseError>(None);
+                    };
+                    warn_unless_independent(client, &replica).await;
+                    Ok(Some(replica.id))
+                };
+                closing(client, compare).await
+            }
+            Self::Home(home, files) => {
+                let (header, NodeSettings { config, independent, .. }) =
+                    (verified.file.header(), &files.0);
+                let is_same = stored_hash(home, header.height)? == header.hash().to_string();
+                if is_same && !independent {
+                    warn_of_trust(config.replica);
+                }
+                Ok(is_same.then_some(config.replica))
+            }
+        }
+    }
+}
+
+/// The sentence with which an own replica confirms a request and its result.
+async fn confirm(source: &Source<'_>, verified: &Verified<'_>) -> Result<String, Failure> {
+    let cannot_tell = |why: String| Failure::new(ExitCode::Unreachable, why);
     let comparison =
-        closing(client, compare).await.map_err(|failure| cannot_tell(failure.message))?;
+        source.compare(verified).await.map_err(|failure| cannot_tell(failure.message))?;
     let height = verified.file.header().height;
     match (comparison, &verified.facts) {
-        (Comparison::Same(replica), Facts::Request(_)) => Ok(format!(
-            "your replica {} confirms this request and its result in block {height}",
-            replica.id
+        (Some(replica), Facts::Request(_)) => Ok(format!(
+            "your replica {replica} confirms this request and its result in block {height}"
         )),
-        (Comparison::Differs(_), _) => {
+        (None, _) => {
             let signers = Vec::from_iter(verified.signers().map(|it| printable(&it.name())));
             let why = format!(
                 "your replica has another block {height}\n{} signed this receipt, and must explain it",
@@ -95,11 +141,25 @@ async fn warn_unless_independent(client: &Client, replica: &Member) {
     let own =
         rows.iter().find(|row| row.replica.member.key == replica.key && row.replica.status.is_ok());
     if own.is_some_and(|row| row.details.as_ref().is_none_or(|it| !it.independent)) {
-        warn(&format!(
-            "your replica {} is not independent, so a quorum may have given it this block",
-            replica.id
-        ));
+        warn_of_trust(replica.id);
     }
+}
+
+fn warn_of_trust(replica: ReplicaId) {
+    warn(&format!(
+        "your replica {replica} is not independent, so a quorum may have given it this block"
+    ));
+}
+
+/// The hash of a block in the ledger of this home. Only `conclave-node` can read that.
+fn stored_hash(home: &Path, height: Sequence) -> Result<Value, Failure> {
+    let (home, height) = (format!("--home={}", home.display()), height.to_string());
+    let shown = run_node(&node_binary()?, &["ledger", "show", "-w", "json", &home, &height])?;
+    let block = serde_json::from_slice::<Value>(&shown.stdout).map_err(|_| {
+        let said = String::from_utf8_lossy(&shown.stderr);
+        Failure::invalid(said.lines().last().unwrap_or_default().trim_start_matches("error: "))
+    })?;
+    Ok(block["hash"].clone())
 }
 
 /// `a, b and c`.

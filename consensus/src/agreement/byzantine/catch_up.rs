@@ -181,7 +181,7 @@ impl<E: Hooks> Core<E> {
         {
             self.send(To::One(peer.id), Shared::Stable(stable));
         }
-        if peer.stuck && self.can_sign() {
+        if peer.stuck && self.repeats_votes() {
             for message in self.own_checkpoints() {
                 self.send(To::One(peer.id), message);
             }

@@ -26,15 +26,18 @@ const AWAITING_MAX: usize = 8;
 #[derive(Default)]
 pub(crate) struct Checkpoints {
     /// CHECKPOINTs of heights in (h, h+L], one per height and sender.
-    votes: BTreeMap<Sequence, BTreeMap<ReplicaId, Signed<CheckpointVote>>>,
+    pub(super) votes: BTreeMap<Sequence, BTreeMap<ReplicaId, Signed<CheckpointVote>>>,
     /// The newest CHECKPOINT of each member, also after its height became stable: from it a peer whose disk was rolled
     /// back learns how far its ledger had come.
     newest: BTreeMap<ReplicaId, Signed<CheckpointVote>>,
     /// Checkpoints of this replica's ledger above the last one for which [`Effect::Stable`] was emitted.
-    own: BTreeMap<Sequence, Checkpoint>,
+    pub(super) own: BTreeMap<Sequence, Checkpoint>,
     /// The proof of h; none at the epoch's base.
     pub(crate) stable: Option<Arc<CheckpointCertificate>>,
-    awaiting: BTreeMap<Sequence, Arc<CheckpointCertificate>>,
+    pub(super) awaiting: BTreeMap<Sequence, Arc<CheckpointCertificate>>,
+    /// The highest header that was looked up for a certificate, and when the next lookup may follow.
+    pub(super) compared: Sequence,
+    pub(super) lookup_due_ms: u64,
     /// The newest checkpoint of this replica's ledger.
     pub(super) last: Sequence,
     /// When this replica last proposed an empty batch that asks for a checkpoint.
@@ -76,7 +79,7 @@ impl Checkpoints {
         Some((own, differing.map(|(member, _)| *member).collect()))
     }
 
-    fn keep(&mut self, member: ReplicaId, vote: Signed<CheckpointVote>) {
+    pub(super) fn keep(&mut self, member: ReplicaId, vote: Signed<CheckpointVote>) {
         let height = vote.value.checkpoint.height;
         let newest = self.newest.get(&member);
         if newest.is_none_or(|known| known.value.checkpoint.height <= height) {
@@ -100,6 +103,7 @@ impl Checkpoints {
     /// Takes the checkpoint of an installed state as the ledger's only one.
     fn install(&mut self, certificate: Arc<CheckpointCertificate>) {
         let height = certificate.checkpoint.height;
+        self.compared = height;
         self.own = [(height, certificate.checkpoint.clone())].into();
         // The ledger never reports the lower checkpoints. Their certificates would crowd out all but the newest, and a
         // ledger that stays behind would never truncate its journal.
@@ -200,7 +204,7 @@ impl<E: Hooks> Core<E> {
     }
 
     /// OSDI'99 §4.3: a quorum of equal CHECKPOINTs is the proof of a stable checkpoint.
-    fn count_checkpoints(engine: &mut E, height: Sequence) {
+    pub(super) fn count_checkpoints(engine: &mut E, height: Sequence) {
         let quorum = checkpoints_needed(&engine.core().membership);
         let Some(votes) = engine.core().checkpoints.votes.get(&height) else { return };
         let agreeing = votes.values().map(|vote| &vote.value.checkpoint).find(|checkpoint| {
@@ -286,10 +290,15 @@ impl<E: Hooks> Core<E> {
                 self.out.push(Effect::Stable(certificate));
             } else if !self.checkpoints.diverged {
                 reached!("the ledger differs from a stable checkpoint");
-                self.checkpoints.diverged = true;
-                self.out.push(Effect::Diverged(certificate));
+                self.diverge(certificate);
             }
         }
+    }
+
+    /// Reports that the ledger differs from this certificate, and hands it no further batch.
+    pub(super) fn diverge(&mut self, certificate: CheckpointCertificate) {
+        self.checkpoints.diverged = true;
+        self.out.push(Effect::Diverged(certificate));
     }
 
     /// Asks for the state of the stable checkpoint if too many blocks lead to it. If the ledger is empty, more than one

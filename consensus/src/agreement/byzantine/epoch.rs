@@ -6,6 +6,7 @@
 //!
 //! A replica that lost its journal does not know what it signed. It holds a nonce, signs nothing but Rejoins with this
 //! nonce, and votes again in the epoch that one of them begins: in that epoch it has signed nothing before.
+//! If no quorum is left to order its Rejoin, see `echo`.
 //!
 //! # The first primary after a Rejoin
 //! It is the member after the one whose Rejoin began the epoch, see `Change::next`. The ledger stores this choice and
@@ -29,7 +30,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// A Rejoin is sent this often until its epoch begins, milliseconds.
-const REJOIN_MS: u64 = 500;
+pub(super) const REJOIN_MS: u64 = 500;
 /// A member no longer counts as asking to rejoin if it has sent no Rejoin for this many milliseconds.
 const ASKING_MS: u64 = 6 * REJOIN_MS;
 /// A Rejoin that execution refused is not proposed again for so long, milliseconds.
@@ -70,6 +71,7 @@ pub(super) struct Epochs {
     /// Set when this replica lost its journal.
     pub(super) marker: Option<Marker>,
     asked_ms: Option<u64>,
+    rejoined_at: Option<Sequence>,
 }
 
 impl Epochs {
@@ -228,6 +230,7 @@ impl<E: Hooks> Core<E> {
             reached!("an epoch begins by the own nonce");
             marker.since = Some(end.next.epoch);
             let bytes = wire::encode(marker);
+            self.epochs.rejoined_at = Some(end.header.height);
             self.persist(record::REJOIN, bytes);
         }
     }
@@ -237,12 +240,18 @@ impl<E: Hooks> Core<E> {
         self.epochs.marker.as_ref().is_some_and(|marker| marker.since == Some(self.epoch()))
     }
 
+    /// The block of this replica's own Rejoin, if this process has seen it take effect.
+    pub(super) fn rejoined_at(&self) -> Option<Sequence> {
+        self.epochs.rejoined_at
+    }
+
     pub(super) fn on_rejoin(engine: &mut E, from: ReplicaId, rejoin: Signed<Rejoin>) {
         let Rejoin { epoch, replica, .. } = rejoin.value;
         let core = engine.core_mut();
         if epoch != core.epoch() && !mistake!("rejoin-of-another-epoch-accepted") {
             return core.reject(from, Reject::EpochPast(epoch));
         }
+        core.note_lost(replica);
         if core.epochs.unable.insert(replica, core.now_ms).is_none() {
             engine.check_leader();
         }
@@ -259,7 +268,7 @@ impl<E: Hooks> Core<E> {
     }
 
     /// When the ledger accepts a Rejoin of this replica again, milliseconds of ledger time.
-    fn accepts_rejoin_from(&self, replica: ReplicaId) -> u64 {
+    pub(super) fn accepts_rejoin_from(&self, replica: ReplicaId) -> u64 {
         if mistake!("rejoin-interval-ignored") {
             return 0;
         }

@@ -8,6 +8,7 @@
 //! |---------------------------|---------------------------------------------------------------------------|
 //! | `deliver`                 | decided batches, in order, for the ledger                                 |
 //! | `checkpoint`              | OSDI'99 §4.3 CHECKPOINT, stable certificates, the window, when to fetch a state |
+//! | `forks`                   | certified headers at heights that are not checkpoints here                |
 //! | `dispute`                 | CHECKPOINTs of f+1 voters that differ from the own ledger                 |
 //! | `catch_up`, `fetching`    | STATUS, what replicas that are behind are sent and ask for                |
 //! | `patience`                | whether fetches wait for the bytes that are arriving                      |
@@ -15,6 +16,7 @@
 //! | `early`                   | votes that cannot be counted yet                                          |
 //! | `left_behind`             | a state in place of blocks that the peers have pruned                     |
 //! | `epoch`                   | how an epoch ends and the next begins; Rejoin                             |
+//! | `echo`                    | voting without a journal, after too many were lost                        |
 //! | `switch`                  | consents, and the switch to a higher cluster version                      |
 //! | `reconfiguration`         | pending changes of voters and limits; the configuration of an epoch       |
 //! | `seats`                   | learners, observers and leavers, which follow without a vote              |
@@ -31,8 +33,10 @@ pub(crate) mod decode;
 mod deliver;
 mod dispute;
 mod early;
+mod echo;
 mod epoch;
 mod fetching;
+mod forks;
 mod learned_timeout;
 mod left_behind;
 pub mod message;
@@ -49,6 +53,7 @@ use self::catch_up::CatchUp;
 use self::checkpoint::Checkpoints;
 use self::deliver::Backlog;
 use self::early::Early;
+use self::echo::Echo;
 use self::epoch::Epochs;
 use self::learned_timeout::LearnedTimeout;
 use self::message::{Decided, Report, Shared};
@@ -83,6 +88,7 @@ use std::sync::Arc;
 
 pub(crate) use self::catch_up::Laggard;
 pub(crate) use self::deliver::UNEXECUTED_MAX;
+pub(crate) use self::echo::{highest_credible, unanimous};
 pub(crate) use self::epoch::EpochStart;
 pub(crate) use self::patience::PATIENCE_MS_MAX;
 pub use self::progress::{PastEpoch, Progress};
@@ -239,6 +245,7 @@ pub(crate) struct Core<E: Hooks> {
     timeout: LearnedTimeout,
     early: BTreeMap<ReplicaId, Early<E::Message>>,
     epochs: Epochs,
+    echo: Option<Echo>,
     switching: Switching,
     /// The number of the oldest pending change, and the time on the request clock from which it has waited.
     pending_since: Option<(u64, u64)>,
@@ -299,6 +306,7 @@ impl<E: Hooks> Core<E> {
         core.downlink.tick(step);
         core.queue.on_tick(E::BATCHES_AWAITED, core.now_ms);
         core.tick_probe();
+        Self::echo_checkpoint(engine);
         Self::finish_epoch(engine);
         let core = engine.core_mut();
         core.tick_rejoin();
@@ -368,7 +376,7 @@ impl<E: Hooks> Core<E> {
         sequence > self.low && sequence <= self.high()
     }
 
-    /// Whether this replica may sign anything but a Rejoin.
+    /// Whether this replica may sign anything but a Rejoin and echoes.
     pub(crate) fn can_sign(&self) -> bool {
         self.probe.is_none() && !self.rolled_back && !self.rejoining() && self.is_voter()
     }

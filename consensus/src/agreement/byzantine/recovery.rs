@@ -185,6 +185,7 @@ impl<E: Hooks> Core<E> {
             timeout: LearnedTimeout::default(),
             early: BTreeMap::new(),
             epochs: Epochs::default(),
+            echo: None,
             switching: Switching::default(),
             pending_since: None,
             probe: None,

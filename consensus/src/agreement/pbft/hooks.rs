@@ -188,6 +188,7 @@ impl Hooks for Pbft {
     fn help(&mut self, peer: &Laggard<'_>) {
         let Laggard { id, report, stuck, arrives } = *peer;
         self.help_with_view(id, report);
+        self.resend_echo(id, report);
         if stuck && self.active && report.active && report.view == self.view {
             let patience_ms = if arrives { 0 } else { self.core.base_timeout_ms() / 2 };
             self.resend_votes(id, report, patience_ms);

@@ -15,6 +15,7 @@
 //! | `vouching`                   | which backups check the clients' signatures in a batch                    |
 //! | `resending`, `bodies`        | §4.6 the votes that replicas that are behind are sent; missing batches    |
 //! | `reading`                    | from which height on this replica replies to a quorum read                |
+//! | `echo`                       | the survivors' votes, repeated by a replica without its journal           |
 //! | `own_votes`                  | votes of this replica for which its journal does not account              |
 //! | `recovery`, `record`         | restoring this state from journal and ledger; the journal's records       |
 //! | `inspection`                 | what the journal of a stopped replica holds beyond a ledger               |
@@ -31,6 +32,7 @@
 
 mod bodies;
 mod decode;
+mod echo;
 mod evidence;
 mod frame;
 mod hooks;
@@ -62,10 +64,11 @@ use self::view_change::ViewChanges;
 use crate::agreement::byzantine::{self, Core, DUE_ROUNDS_MAX};
 use crate::agreement::checkpoint_lag::CheckpointLag;
 use crate::agreement::engine::{
-    Committed, DecodeContext, Effect, Engine, EngineStatus, Input, Record, Reject, ReplicaRole,
-    SlotStep, StepKind, ViewStep,
+    Committed, DecodeContext, Effect, Engine, EngineStatus, HeaderLookup, Input, Record, Reject,
+    ReplicaRole, SlotStep, StepKind, ViewStep,
 };
 use crate::agreement::links::Links;
+use crate::agreement::lost_journals::{EchoOrder, EchoRefusal, EchoState};
 use crate::agreement::requests::Pace;
 use crate::agreement::statements::prepared;
 use crate::common::in_flight::Payload;
@@ -205,6 +208,7 @@ impl Pbft {
         self.tick_view_change();
         self.tick_new_view();
         self.tick_suspicion(step);
+        self.tick_echo();
         let waits = self.waits_for_peers();
         Core::tick_catch_up(self, waits);
         self.tick_vouching();
@@ -293,6 +297,14 @@ impl Engine for Pbft {
 
     fn observe_links(&mut self, links: &dyn Links) {
         self.core.observe_links(links, &mut self.pace);
+    }
+
+    fn compare_headers(&mut self, header_at: &HeaderLookup<'_>) {
+        self.core.compare_headers(header_at);
+    }
+
+    fn order_echo(&mut self, order: &EchoOrder) -> Result<EchoState, EchoRefusal> {
+        self.core.on_echo_order(order)
     }
 
     fn abandon_session(&mut self, client: ClientId, session: SessionId) {

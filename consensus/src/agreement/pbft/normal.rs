@@ -422,7 +422,7 @@ impl Pbft {
         }
     }
 
-    fn lacks_consent_for(&self, instance: &Instance) -> bool {
+    pub(super) fn lacks_consent_for(&self, instance: &Instance) -> bool {
         instance.proposed_body().is_some_and(|batch| self.core.lacks_consent_for(batch))
     }
 
@@ -430,6 +430,7 @@ impl Pbft {
     pub(super) fn advance(&mut self, sequence: Sequence) {
         self.send_prepare(sequence);
         self.make_prepared(sequence);
+        self.echo_votes(sequence);
         self.decide(sequence);
         self.want_body(sequence);
         self.assert_slot(sequence);

@@ -58,7 +58,7 @@ impl Pbft {
     /// only if it is at least `patience_ms` old. A large proposal is not resent to a peer that has already prepared it and is
     /// only waiting for slower replicas, nor once it is decided: the peer then fetches it at its own pace.
     pub(super) fn resend_votes(&mut self, to: ReplicaId, report: &Report, patience_ms: u64) {
-        if !self.core.can_sign() {
+        if !self.core.repeats_votes() {
             return;
         }
         let (id, primary) = (self.id(), self.is_primary());

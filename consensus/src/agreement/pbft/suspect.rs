@@ -140,6 +140,13 @@ impl Suspecting {
         self.samples.clear();
     }
 
+    /// Whether this peer has sent a SUSPECT of this view that still counts.
+    pub(super) fn counts(&self, peer: ReplicaId, view: View, now_ms: u64) -> bool {
+        self.heard
+            .get(&peer)
+            .is_some_and(|(suspected, until)| *suspected == view && *until > now_ms)
+    }
+
     /// SUSPECTs of this view no longer count.
     pub(super) fn forget(&mut self, view: View) {
         self.heard.retain(|_, (suspected, _)| *suspected != view);

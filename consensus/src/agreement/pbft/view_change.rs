@@ -4,6 +4,7 @@
 //! second signed statement for one view. Of each sender the one for the highest view is kept.
 
 use super::Pbft;
+use super::echo::Opened;
 use super::message::{Message, NewView, Sealed, ViewChange};
 use super::new_view::PendingNewView;
 use super::progress::Changes;
@@ -31,6 +32,8 @@ pub(super) struct ViewChanges {
     /// Of each peer, the highest NEW-VIEW that it sent and whose V is incomplete here. A NEW-VIEW that names a
     /// VIEW-CHANGE which nobody has holds up only what the same peer sends.
     pub(super) pending: BTreeMap<ReplicaId, PendingNewView>,
+    /// Set once this replica echoes the survivors in this epoch.
+    pub(super) opened: Option<Opened>,
     /// View changes since the start.
     pub(super) count: u64,
 }

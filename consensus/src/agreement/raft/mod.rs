@@ -49,6 +49,7 @@
 //! A replica that lost its journal forgot its votes and must not vote again; see [`RecoverError`]. It is replaced by one
 //! with a new id.
 
+mod adoption;
 mod changing;
 mod checkpoint;
 mod consenting;
@@ -107,6 +108,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
+pub use self::adoption::Adopted;
 pub use self::message::Position;
 pub use self::record::BASE_EPOCH;
 pub use self::recovery::RecoverError;

@@ -101,7 +101,7 @@ impl Journal {
     }
 
     /// The epochs of this journal's log.
-    fn epochs(&self, genesis: &Genesis, log: &Log) -> Result<Epochs, RecoverError> {
+    pub(super) fn epochs(&self, genesis: &Genesis, log: &Log) -> Result<Epochs, RecoverError> {
         let first = || (genesis.membership.epoch, Configuration::of_genesis(genesis));
         Ok(Epochs::of(self.read(record::BASE_EPOCH)?.unwrap_or_else(first), log))
     }

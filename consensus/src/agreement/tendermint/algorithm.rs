@@ -83,7 +83,7 @@ impl Tendermint {
                 reached!("a later round is joined");
                 self.start_round(later);
             }
-            (_, Seen { may_vote: false, .. }) => return false,
+            (_, Seen { may_vote: false, .. }) => return self.echo(),
             // Lines 36 to 41: a polka of this round. It proves the batch valid, so the proposal is not needed.
             (Propose | Prevote, Seen { polka: Some(lock), .. }) => self.lock(lock),
             // This replica may have prevoted here before it restarted, and does not know for what.

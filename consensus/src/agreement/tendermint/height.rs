@@ -1,5 +1,6 @@
 //! The state of the height that is being decided, and of its current round.
 
+use super::echo::Echoes;
 use super::message::{Polka, Proposal};
 use super::record::Lock;
 use super::tally::Tally;
@@ -21,6 +22,7 @@ pub(super) struct Height {
     /// The highest polka whose batch is here. A higher one without its batch could not be proposed.
     pub(super) valid: Option<Lock>,
     pub(super) tally: Tally,
+    pub(super) echoes: Echoes,
     /// The highest proposal of each proposer.
     pub(super) proposals: BTreeMap<ReplicaId, Proposal>,
     /// The highest polka that each sender showed. One for all senders would not do: a liar could displace a correct

@@ -119,6 +119,7 @@ impl Hooks for Tendermint {
     fn help(&mut self, peer: &Laggard<'_>) {
         if peer.stuck {
             self.help_stalled(peer);
+            self.resend_echoes(peer.id);
         }
     }
 

@@ -14,6 +14,7 @@
 //! | `proposing`            | requests, and the batch that this replica proposes                    |
 //! | `deciding`             | the end of a height; quorum reads                                     |
 //! | `catch_up`             | missing batches, and help for stalled peers                           |
+//! | `echo`                 | the survivors' votes, repeated by a replica without its journal       |
 //! | `own_votes`            | votes that prove a journal to be an old copy                          |
 //! | `invariants`           | the assertions that hold after every step                             |
 //! | `hooks`                | this engine's part in the work of the shared layer                    |
@@ -24,6 +25,7 @@ mod algorithm;
 mod catch_up;
 mod deciding;
 mod decode;
+mod echo;
 mod height;
 mod hooks;
 mod invariants;
@@ -46,10 +48,11 @@ use crate::agreement::byzantine::message::Shared;
 use crate::agreement::byzantine::{Core, DUE_ROUNDS_MAX, Due, epoch_end_record};
 use crate::agreement::checkpoint_lag::CheckpointLag;
 use crate::agreement::engine::{
-    Committed, DecodeContext, Effect, Engine, EngineStatus, Input, Record, Reject, ReplicaRole,
-    SlotStep, StepKind, Suspicion,
+    Committed, DecodeContext, Effect, Engine, EngineStatus, HeaderLookup, Input, Record, Reject,
+    ReplicaRole, SlotStep, StepKind, Suspicion,
 };
 use crate::agreement::links::Links;
+use crate::agreement::lost_journals::{EchoOrder, EchoRefusal, EchoState};
 use crate::agreement::requests::Pace;
 use crate::common::in_flight::Payload;
 use crate::common::membership::{Member, Membership};
@@ -216,6 +219,14 @@ impl Engine for Tendermint {
         self.core.observe_links(links, &mut self.pace);
     }
 
+    fn compare_headers(&mut self, header_at: &HeaderLookup<'_>) {
+        self.core.compare_headers(header_at);
+    }
+
+    fn order_echo(&mut self, order: &EchoOrder) -> Result<EchoState, EchoRefusal> {
+        self.core.on_echo_order(order)
+    }
+
     fn abandon_session(&mut self, client: ClientId, session: SessionId) {
         self.core.queue.abandon(client, session);
     }
@@ -314,11 +325,13 @@ impl Engine for Tendermint {
     }
 
     fn decode_context(&self) -> DecodeContext<Progress> {
+        // An echo needs the votes of every survivor, also those that would otherwise change nothing.
+        let echoes = self.core.echoed().is_some();
         self.core.decode_context(Progress {
             shared: self.core.progress(),
             height: self.height.number,
-            round: self.round(),
-            valid_round: self.height.valid_round(),
+            round: if echoes { View(0) } else { self.round() },
+            valid_round: self.height.valid_round().filter(|_| !echoes),
             absent: Arc::clone(&self.absent),
             decided: self.decisions.last_key_value().map(|(_, it)| it.certificate.statement),
         })

@@ -132,7 +132,7 @@ impl Tendermint {
     }
 
     /// The decoders remember the signature, since it comes back in polkas and certificates.
-    fn signature(&self, kind: u8, statement: Statement) -> Vote {
+    pub(super) fn signature(&self, kind: u8, statement: Statement) -> Vote {
         let core = &self.core;
         let vote = Vote::sign(statement, kind, &core.key, &core.cluster);
         if let Some(key) = core.keys.get(&core.id) {
@@ -142,7 +142,7 @@ impl Tendermint {
         vote
     }
 
-    fn statement(&self, digest: Digest) -> Statement {
+    pub(super) fn statement(&self, digest: Digest) -> Statement {
         let (epoch, sequence) = (self.core.epoch(), self.height.number);
         Statement { epoch, view: self.round(), sequence, digest }
     }

@@ -3,7 +3,7 @@
 //! For each sender it keeps two rounds: the current one, and the highest that the sender has reached. So a sender that
 //! votes in a million rounds takes no more memory than a correct one.
 
-use super::message::{PRECOMMIT, PREVOTE};
+use super::message::{PRECOMMIT, PREVOTE, PROPOSAL};
 use crate::agreement::byzantine::message::Vote;
 use crate::agreement::statements::certificate::Statement;
 use crate::common::types::{ReplicaId, View};
@@ -65,6 +65,12 @@ impl Tally {
     pub(super) fn newest(&self, sender: ReplicaId) -> impl Iterator<Item = (u8, &Vote)> {
         let votes = self.0.get(&sender).and_then(|rounds| rounds.values().next_back());
         [PREVOTE, PRECOMMIT].into_iter().filter_map(move |kind| Some((kind, votes?.get(kind)?)))
+    }
+
+    /// The highest round that a sender has reached, and the kind of its last message there.
+    pub(super) fn last_step(&self, sender: ReplicaId) -> Option<(View, u8)> {
+        let kind = self.newest(sender).last().map_or(PROPOSAL, |(kind, _)| kind);
+        Some((highest(self.0.get(&sender)?), kind))
     }
 
     /// The signatures of exactly `quorum` senders under this statement, if so many voted for it.

@@ -54,6 +54,8 @@ pub enum Inquiry {
     },
     /// Whether a module with events could be deployed like this, for an owner who rehearses it.
     CheckEvents(Deploy),
+    /// Whether the owners have ever voted to recover an earlier cluster's keys. Clients send it from cluster version 5 on.
+    Recovery,
 }
 
 /// The answer to an [`Inquiry`].
@@ -72,6 +74,8 @@ pub enum Advice {
     Rows(Vec<(ByteBuf, ByteBuf)>, bool),
     /// The result of a dry run.
     DryRun(DryRun),
+    /// Whether the cluster has had a recovery.
+    Recovery(bool),
 }
 
 /// All that a run would do now. It has no versions and no positions, on which replicas at different heights would disagree.

@@ -2,6 +2,7 @@
 
 use super::Executor;
 use super::deploying::Sent;
+use super::store_motions::has_had_recovery;
 use crate::common::authorize::Sender;
 use crate::common::types::{ClientId, Timestamp};
 use crate::execution::applications::{Advice, DryRun, Failure, Inquiry, Program, caller};
@@ -41,6 +42,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
                 .dry_run(sender, self.at_tip(key, *time), application, (*input, json))?
                 .map(Advice::DryRun),
             Inquiry::Query { .. } => None,
+            Inquiry::Recovery => Some(Advice::Recovery(has_had_recovery(&*self.storage)?)),
             _ if *sender != Sender::Owner => None,
             Inquiry::Rehearse(deploy) => self.rehearse(key, deploy)?,
             Inquiry::CheckEvents(deploy) => {

@@ -115,6 +115,11 @@ pub(super) fn is_recovering(view: &dyn StateView) -> Result<bool, StorageError> 
     Ok(Recovery::load(view)?.is_some_and(|recovery| recovery.next != Digest::ZERO))
 }
 
+/// Whether the owners have ever decided a recovery.
+pub(super) fn has_had_recovery(ledger: &dyn TableReader) -> Result<bool, StorageError> {
+    Ok(ledger.get(Table::Coordination, RECOVERY_KEY)?.is_some())
+}
+
 /// The proposal of the recovery that has parts left in this ledger, if there is one.
 ///
 /// # Errors

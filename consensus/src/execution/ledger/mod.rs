@@ -35,6 +35,7 @@
 
 mod chain;
 mod checkpoint;
+mod damage;
 mod fill;
 mod floor;
 mod lookup;
@@ -45,6 +46,7 @@ mod verify;
 pub use chain::{CertificateCheck, Chain};
 pub use checkpoint::{CheckpointJob, StateAt};
 pub(crate) use checkpoint::{PendingCheckpoint, TrieLock, fold};
+pub use damage::damaged_row;
 pub use fill::{BLOCK_BYTES_MAX, FillError, StoredBlock, stored_block};
 pub use floor::{floor, lowest};
 pub use lookup::Lookup;

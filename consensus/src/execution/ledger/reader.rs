@@ -114,6 +114,14 @@ impl<S: Storage> LedgerHandle<S> {
         &self.storage
     }
 
+    /// As [`damaged_row`](super::damaged_row).
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn damaged_row(&self) -> Result<Option<(Table, Vec<u8>)>, StorageError> {
+        super::damaged_row(&*self.storage)
+    }
+
     /// The last executed height.
     ///
     /// # Errors

@@ -7,6 +7,7 @@
 //! proves the answers above the last certificate. A pruned ledger is checked from its floor on, and is executed again
 //! from its [`OwnSnapshot`].
 
+use super::damage::damaged_row;
 use super::{
     CertificateCheck, Chain, FirstBlock, META_CHECKPOINT, META_FIRST, META_TIP, META_TRIE_AHEAD,
     StateAt, TipRecord, checkpoint, epoch_end, header, height_key, lowest, read,
@@ -248,15 +249,12 @@ impl<S: Storage> Walk<'_, S> {
             stood.as_ref().map_or(Sequence(1), |stood| stood.height.next()),
         )
         .map_err(at_tip)?;
-        let clean = dirty.is_empty();
+
         let (expected, _) = state_trie::update(&*snapshot, dirty).map_err(at_tip)?;
         let found = state_trie::root_of_tables(&*snapshot).map_err(at_tip)?;
         if found != expected {
             let mut reason = "the state is not what the blocks made".to_owned();
-            if clean
-                && let Some((table, key)) =
-                    state_trie::first_difference(&*snapshot).map_err(at_tip)?
-            {
+            if let Some((table, key)) = damaged_row(self.storage).map_err(at_tip)? {
                 let key = String::from_utf8_lossy(&key).into_owned();
                 reason =
                     format!("{reason}: the first key that differs is {key:?} of {}", table.name());

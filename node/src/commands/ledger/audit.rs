@@ -118,6 +118,7 @@ pub(super) fn run(
     if let Some(snapshot) = snapshot {
         facts.push(("first_block", json!(audit.first)));
         facts.push(("snapshot_height", json!(snapshot)));
+        facts.push(("executed_blocks", json!(audit.height.0.saturating_sub(snapshot.0))));
     }
     let decisions = &audit.decisions.list;
     if output == Output::Json {

@@ -1,25 +1,31 @@
 //! `ledger diff`: the first block or key in which two ledgers of one cluster differ.
 
-use super::extended::Ledger;
+use super::extended::{Extension, Ledger};
 use super::{Home, Output, fork, height, print, unreadable};
-use crate::commands::CommandError;
+use crate::commands::{CommandError, tell};
 use conclave_config::ExitCode;
 use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::ledger::floor;
+use conclave_consensus::execution::ledger::{awaits_certified_state, damaged_row, floor};
 use conclave_consensus::execution::storage::{
     StorageError, Table, TableReader as _, first_difference,
 };
 use serde_json::{Value, json};
 use std::io::Write;
 use std::path::Path;
+use std::sync::Arc;
 
-/// Where two ledgers differ first.
+const NOT_COMPARED: &str = "the states were not compared, because the ledgers are too far apart or one is being replaced; no block \
+    that both have differs, and `ledger verify` checks each state";
+
+/// Where two ledgers differ first, or that this is not known.
 enum Difference {
     Block(Sequence, &'static str),
     Key(Table, Vec<u8>),
+    /// The common blocks are equal, and the states cannot be compared.
+    Unknown,
 }
 
-/// Compares blocks up to the lower height, and the state where both stand at the same.
+/// Compares blocks up to the lower height, and the states at the higher one.
 pub(super) fn run(
     home: &Home,
     other: &Home,
@@ -33,9 +39,18 @@ pub(super) fn run(
     }
     let (ours, theirs) = (home.decided_ledger()?, other.decided_ledger()?);
     let heights = (height(&*ours).map_err(unreadable)?, height(&*theirs).map_err(unreadable)?);
-    let found = compare(&ours, &theirs, heights).map_err(unreadable)?;
+    let common = heights.0.min(heights.1);
+    let forked = forked_blocks(&ours, &theirs, common).map_err(unreadable)?;
+    let damage = |ledger: &Ledger| damaged_row(ledger).map_err(unreadable);
+    let found = compare(home, [&ours, &theirs], heights)?;
+    let same = match found {
+        None => Some(true),
+        Some(Difference::Unknown) => None,
+        Some(Difference::Block(..) | Difference::Key(..)) => Some(false),
+    };
     let (block, table, key, reason) = match &found {
         None => (Value::Null, Value::Null, Value::Null, Value::Null),
+        Some(Difference::Unknown) => (Value::Null, Value::Null, Value::Null, json!(NOT_COMPARED)),
         Some(Difference::Block(at, what)) => (
             json!(at.0),
             Value::Null,
@@ -51,7 +66,7 @@ pub(super) fn run(
     let mut facts = vec![
         ("height", json!(heights.0.0)),
         ("other_height", json!(heights.1.0)),
-        ("same", json!(found.is_none())),
+        ("same", json!(same)),
         ("first_different_height", block),
         ("table", table),
         ("key", key),
@@ -62,52 +77,94 @@ pub(super) fn run(
     if floor > Sequence(1) {
         facts.push(("pruned_below", json!(floor)));
     }
+    if let Some(last) = forked.last() {
+        let may_go_on = *last == heights.1 && heights.0 > heights.1;
+        if may_go_on {
+            tell(
+                "note: the other ledger ends within this one's branch; if it has grown since, compare with a newer copy",
+            );
+        }
+        facts.push(("last_different_batch", json!((!may_go_on).then_some(last))));
+    }
+    if same == Some(false) && forked.is_empty() {
+        // The first difference may only follow from the damage.
+        for (name, ledger) in [("damaged_key", &ours), ("other_damaged_key", &theirs)] {
+            facts.extend(
+                damage(ledger)?.map(|(_, key)| (name, json!(String::from_utf8_lossy(&key)))),
+            );
+        }
+    }
     if let Some(directory) = evidence {
-        let common = heights.0.min(heights.1);
-        let (files, accused) =
-            match first_block(&ours, &theirs, Table::Bodies, common).map_err(unreadable)? {
-                Some(at) => fork::write_evidence(home, [&ours, &theirs], at, directory)?,
-                None => (Vec::new(), "nobody, because no block has different batches".to_owned()),
-            };
+        let (files, accused) = fork::write_evidence(home, [&ours, &theirs], &forked, directory)?;
         facts.push(("accused", json!(accused)));
         facts.extend((output == Output::Json).then(|| ("evidence", json!(files))));
     }
     print(out, output, facts)?;
-    Ok(if found.is_none() { ExitCode::Ok } else { ExitCode::Error })
+    Ok(if same == Some(false) { ExitCode::Error } else { ExitCode::Ok })
 }
 
 fn compare(
-    ours: &Ledger,
-    theirs: &Ledger,
+    home: &Home,
+    [ours, theirs]: [&Arc<Ledger>; 2],
     heights: (Sequence, Sequence),
-) -> Result<Option<Difference>, StorageError> {
-    let common = heights.0.min(heights.1);
+) -> Result<Option<Difference>, CommandError> {
+    let (common, highest) = (heights.0.min(heights.1), heights.0.max(heights.1));
     // Certificates may differ: each replica holds the quorum that it heard first.
     for (table, what) in [(Table::Blocks, "header or results"), (Table::Bodies, "batches")] {
-        if let Some(at) = first_block(ours, theirs, table, common)? {
+        if let Some(at) =
+            first_block(ours, theirs, table, (Sequence(0), common)).map_err(unreadable)?
+        {
             return Ok(Some(Difference::Block(at, what)));
         }
     }
-    if heights.0 != heights.1 {
-        return Ok(None);
+    let (lower, higher) = if heights.0 < heights.1 { (ours, theirs) } else { (theirs, ours) };
+    let is_replaced = |ledger: &Ledger| awaits_certified_state(ledger).map_err(unreadable);
+    if is_replaced(ours)?
+        || is_replaced(theirs)?
+        || (common < highest
+            && !Extension::of(home, Arc::clone(lower))?
+                .follow(higher, highest)
+                .map_err(unreadable)?)
+    {
+        return Ok(Some(Difference::Unknown));
     }
     for table in Table::REPLICATED {
-        if let Some(key) = first_difference(ours, theirs, table, b"", None)? {
+        if let Some(key) =
+            first_difference(&**ours, &**theirs, table, b"", None).map_err(unreadable)?
+        {
             return Ok(Some(Difference::Key(table, key)));
         }
     }
-    Ok(None)
+    let followed =
+        first_block(ours, theirs, Table::Blocks, (common, highest)).map_err(unreadable)?;
+    Ok(followed.map(|at| Difference::Block(at, "header or results")))
 }
 
-/// The first block up to `last` whose rows in this table differ. After a state transfer or pruning a ledger lacks blocks, and
+/// The blocks up to `last` whose batches differ.
+fn forked_blocks(
+    ours: &Ledger,
+    theirs: &Ledger,
+    last: Sequence,
+) -> Result<Vec<Sequence>, StorageError> {
+    let (mut forked, mut first) = (Vec::new(), Sequence(0));
+    while first <= last
+        && let Some(at) = first_block(ours, theirs, Table::Bodies, (first, last))?
+    {
+        forked.push(at);
+        first = at.next();
+    }
+    Ok(forked)
+}
+
+/// The first block from `first` to `last` whose rows in this table differ. After a state transfer or pruning a ledger lacks blocks, and
 /// a block that only one side has does not count as a difference.
 fn first_block(
     ours: &Ledger,
     theirs: &Ledger,
     table: Table,
-    last: Sequence,
+    (first, last): (Sequence, Sequence),
 ) -> Result<Option<Sequence>, StorageError> {
-    let (mut start, end) = (Vec::new(), last.next().0.to_be_bytes());
+    let (mut start, end) = (first.0.to_be_bytes().to_vec(), last.next().0.to_be_bytes());
     while let Some(key) = first_difference(ours, theirs, table, &start, Some(&end))? {
         let held = [ours.get(table, &key)?.is_some(), theirs.get(table, &key)?.is_some()];
         if held == [true; 2] {

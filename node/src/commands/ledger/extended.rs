@@ -11,13 +11,16 @@ use conclave_consensus::common::message::LedgerTip;
 use conclave_consensus::common::roster::Roster;
 use conclave_consensus::common::types::{ReplicaId, Sequence};
 use conclave_consensus::execution::executor::Executor;
-use conclave_consensus::execution::ledger::awaits_certified_state;
+use conclave_consensus::execution::ledger::{awaits_certified_state, stored_block};
 use conclave_consensus::execution::own_snapshot::OwnSnapshot;
 use conclave_consensus::execution::snapshot_file::SnapshotWriter;
-use conclave_consensus::execution::storage::StorageError;
+use conclave_consensus::execution::storage::{StorageError, Table, TableReader as _};
 use conclave_crypto::SecretKey;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+
+/// The most bytes of another ledger's batches that are executed in memory.
+const FOLLOWED_BYTES_MAX: usize = 64 << 20;
 
 /// A ledger whose further blocks stay in memory.
 pub(in crate::commands) type Ledger = Layered<RocksStorage>;
@@ -100,6 +103,29 @@ impl<'a> Extension<'a> {
             self.slots.remove(&sequence);
         }
         Ok(requests)
+    }
+
+    /// Executes another ledger's batches up to `last`. Returns false if it lacks one, this program cannot execute one, or they would
+    /// take too much memory.
+    pub(super) fn follow(&mut self, other: &Ledger, last: Sequence) -> Result<bool, StorageError> {
+        let mut bytes = 0;
+        while self.height() < last {
+            let next = self.height().next();
+            if bytes > FOLLOWED_BYTES_MAX
+                || other.get(Table::Bodies, &next.0.to_be_bytes())?.is_none()
+            {
+                return Ok(false);
+            }
+            let committed = stored_block(other, next)?.committed();
+            bytes += committed.batch.bytes().len() + committed.proof.len();
+            if (committed.sequence, committed.epoch)
+                != (next, self.executor.registry().membership().epoch)
+                || self.executor.execute(committed)?.is_none()
+            {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// The highest slot above the executed ones for which a journal has a batch. Batches of an epoch that has ended are

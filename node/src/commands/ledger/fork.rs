@@ -11,58 +11,88 @@ use conclave_consensus::common::types::{Epoch, Sequence};
 use conclave_consensus::execution::ledger::epoch_ends;
 use conclave_consensus::execution::storage::{StorageError, Table, TableReader as _};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::path::Path;
 
-/// Writes a file against each replica that signed both commit certificates of this block. Returns one object for each file,
-/// and the finding in words.
+/// Writes one file against each replica that signed both commit certificates of one of these blocks, whose batches differ. Returns
+/// one object for each file, and the finding in words.
 pub(super) fn write_evidence(
     home: &Home,
-    [ours, theirs]: [&Ledger; 2],
-    height: Sequence,
+    ledgers: [&Ledger; 2],
+    forked: &[Sequence],
     directory: &Path,
 ) -> Result<(Vec<Value>, String), CommandError> {
+    let Some(first) = forked.first() else {
+        return Ok((Vec::new(), "nobody, because no block has different batches".to_owned()));
+    };
     std::fs::create_dir_all(directory).map_err(|error| unwritable(directory, &error))?;
-    let certificate = |ledger| certificate(home, ledger, height).map_err(unreadable);
-    let Some((one, other)) = certificate(ours)?.zip(certificate(theirs)?) else {
-        return Ok((
-            Vec::new(),
-            format!("nobody, because a ledger has no signed votes for block {height}"),
-        ));
-    };
-    let (cluster, epochs) =
-        (home.genesis.cluster(), changes_before(home, ours, one.statement.epoch)?);
-    let (mut files, mut names) = (Vec::new(), Vec::new());
-    for evidence in Evidence::of_fork(&one, &other) {
-        let file = EvidenceFile { cluster, evidence, epochs: epochs.clone() };
-        // Either ledger may come from a colluder, and hold any bytes.
-        let Ok(proven) = file.verify(&home.genesis) else { continue };
-        let path = directory.join(proven.accusation.file_name());
-        std::fs::write(&path, file.to_bytes()).map_err(|error| unwritable(&path, &error))?;
-        let signer = Attribution::of(&proven.culprit, &home.genesis);
-        let mut object = signer.to_json();
-        object["verdict"] = proven.accusation.verdict().name().into();
-        object["file"] = json!(path.to_string_lossy());
-        files.push(object);
-        names.push(signer.to_string());
+    let (mut files, mut findings, mut accused) = (Vec::new(), Vec::new(), BTreeSet::new());
+    for height in forked {
+        let Some((one, other)) = certificates(home, ledgers, *height)? else { continue };
+        let mut names = Vec::new();
+        for evidence in Evidence::of_fork(&one, &other) {
+            if accused.contains(&evidence.culprit) {
+                continue;
+            }
+            let epochs = changes_before(home, ledgers[0], one.statement.epoch)?;
+            let file = EvidenceFile { cluster: home.genesis.cluster(), evidence, epochs };
+            // Either ledger may come from a colluder, and hold any bytes.
+            let Ok(proven) = file.verify(&home.genesis) else { continue };
+            accused.insert(proven.culprit.id);
+            let path = directory.join(proven.accusation.file_name());
+            std::fs::write(&path, file.to_bytes()).map_err(|error| unwritable(&path, &error))?;
+            let signer = Attribution::of(&proven.culprit, &home.genesis);
+            let mut object = signer.to_json();
+            object["verdict"] = proven.accusation.verdict().name().into();
+            object["file"] = json!(path.to_string_lossy());
+            files.push(object);
+            names.push(signer.to_string());
+        }
+        if !names.is_empty() {
+            findings
+                .push(format!("{} voted for both batches of block {height}", names.join(" and ")));
+        }
     }
-    let (first, second) = (one.statement, other.statement);
-    let words = if !names.is_empty() {
-        format!(
-            "{} voted for both batches of block {height}; see {}",
-            names.join(" and "),
-            directory.display()
-        )
-    } else if (first.epoch, first.view) == (second.epoch, second.view) {
-        format!(
-            "nobody, because the votes for block {height} do not verify; run `ledger verify` on both ledgers"
-        )
-    } else {
-        let view = conclave_config::Algorithm::of(&home.genesis).view_or_term();
-        format!(
-            "nobody, because block {height} was decided in two {view}s, and a correct replica may vote in each"
-        )
-    };
-    Ok((files, words))
+    if findings.is_empty() {
+        let later = if forked.len() > 1 { "; no later block proves more" } else { "" };
+        return Ok((
+            files,
+            format!("nobody, because {}{later}", why_unproven(home, ledgers, *first)?),
+        ));
+    }
+    Ok((files, format!("{}; see {}", findings.join("; "), directory.display())))
+}
+
+fn why_unproven(
+    home: &Home,
+    ledgers: [&Ledger; 2],
+    height: Sequence,
+) -> Result<String, CommandError> {
+    let view_of = |it: &CommitCertificate| (it.statement.epoch, it.statement.view);
+    Ok(match certificates(home, ledgers, height)? {
+        None => format!("a ledger has no signed votes for block {height}"),
+        Some((one, other)) if view_of(&one) == view_of(&other) => {
+            format!(
+                "the votes for block {height} do not verify; run `ledger verify` on both ledgers"
+            )
+        }
+        Some(_) => {
+            let view = conclave_config::Algorithm::of(&home.genesis).view_or_term();
+            format!(
+                "block {height} was decided in two {view}s, and a correct replica may vote in each"
+            )
+        }
+    })
+}
+
+fn certificates(
+    home: &Home,
+    ledgers: [&Ledger; 2],
+    height: Sequence,
+) -> Result<Option<(CommitCertificate, CommitCertificate)>, CommandError> {
+    let [ours, theirs] =
+        ledgers.map(|ledger| certificate(home, ledger, height).map_err(unreadable));
+    Ok(ours?.zip(theirs?))
 }
 
 fn certificate(

@@ -11,6 +11,7 @@ mod diff;
 mod extended;
 mod fork;
 mod governance;
+mod past;
 mod rebuild;
 mod running;
 mod scratch;
@@ -70,8 +71,8 @@ enum LedgerCommand {
         /// The last block [default: the ledger's last one].
         #[arg(long, value_name = "HEIGHT")]
         to: Option<u64>,
-        /// Print the current keys and values instead of blocks, in the format that `conclave import` reads.
-        #[arg(long, conflicts_with_all = ["from", "to"])]
+        /// Print the keys and values after that block instead, in the format that `conclave import` reads.
+        #[arg(long, conflicts_with = "from")]
         state: bool,
     },
     /// Check exported blocks from the genesis on: signatures, hashes, and what executing them leads to.
@@ -165,7 +166,9 @@ pub fn run_to(args: LedgerArgs, out: &mut impl Write) -> Result<ExitCode, Comman
         LedgerCommand::Show { of, height } => {
             block::show(&Home::load(&of.home)?, height.map(Sequence), of.output, out)
         }
-        LedgerCommand::Export { home, state: true, .. } => state::export(&Home::load(&home)?, out),
+        LedgerCommand::Export { home, to, state: true, .. } => {
+            state::export(&Home::load(&home)?, to.map(Sequence), out)
+        }
         LedgerCommand::Export { home, from, to, state: false } => {
             block::export(&Home::load(&home)?, Sequence(from), to.map(Sequence), out)
         }

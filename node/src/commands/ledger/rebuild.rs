@@ -9,7 +9,7 @@ use crate::commands::snapshot_input::progress_bar;
 use crate::commands::{CommandError, tell};
 use crate::machine;
 use crate::storage::replacement::Replacement;
-use crate::storage::{Kind, RocksStorage};
+use crate::storage::{Cause, Kind, RocksStorage};
 use conclave_config::ExitCode;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::executor::{Executed, RebuildError, Rebuilt};
@@ -28,6 +28,9 @@ const CHANGES: &str = "changed-results.jsonl";
 
 /// The file beside the old ledger that holds the [`Summary`], for a run that only finishes an interrupted one.
 const SUMMARY: &str = "summary.json";
+
+const NEEDS_BLOCKS: &str =
+    "; a rebuild needs intact blocks, so see \"A ledger is damaged\" in docs/operate/incidents.md";
 
 /// The facts that are printed.
 #[derive(Serialize, Deserialize)]
@@ -173,6 +176,9 @@ impl Changes {
 
 fn refused(ledger: &Path, error: RebuildError) -> CommandError {
     let (code, advice) = match &error {
+        RebuildError::Storage(cause) if Cause::of(&cause.reason) == Cause::Damage => {
+            (ExitCode::Io, NEEDS_BLOCKS)
+        }
         RebuildError::Storage(_) => return failed(ledger, error),
         RebuildError::NoStart { .. } => (
             ExitCode::InvalidInput,
@@ -182,7 +188,7 @@ fn refused(ledger: &Path, error: RebuildError) -> CommandError {
         RebuildError::AwaitsState
         | RebuildError::OtherStart(_)
         | RebuildError::Contradicts { .. } => (ExitCode::Refused, ""),
-        RebuildError::Damaged(_) => (ExitCode::Error, ""),
+        RebuildError::Damaged(_) => (ExitCode::Error, NEEDS_BLOCKS),
     };
     CommandError::new(code, format!("{error}{advice}"))
 }

@@ -1,18 +1,18 @@
 //! The keys and values that `ledger export --state`, `snapshot export` and `recover` write for another cluster, and the
 //! count of those that they leave out.
 
-use super::extended::Ledger;
-use super::{Home, unreadable};
+use super::{Home, past, scratch, unreadable};
 use crate::commands::{CommandError, tell};
 use conclave_config::ExitCode;
 use conclave_config::saved_seal::SavedSeal;
 use conclave_consensus::clients::call_json::bytes;
+use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::governance::seals::{Generation, Seal};
 use conclave_consensus::execution::governance::takeover::TAKEOVERS_SEARCHED;
 use conclave_consensus::execution::kv::Row;
 use conclave_consensus::execution::ledger::awaits_certified_state;
 use conclave_consensus::execution::registry::Registry;
-use conclave_consensus::execution::storage::{Storage as _, StorageError, Table, TableReader};
+use conclave_consensus::execution::storage::{Storage, StorageError, Table, TableReader};
 use conclave_crypto::Digest;
 use serde_json::Value;
 use std::io::Write;
@@ -82,13 +82,25 @@ impl StateCounts {
     }
 }
 
-/// Prints the present keys and values.
-pub(super) fn export(home: &Home, out: &mut impl Write) -> Result<ExitCode, CommandError> {
+/// Prints the keys and values after the block `last`, or else the present ones.
+pub(super) fn export(
+    home: &Home,
+    last: Option<Sequence>,
+    out: &mut impl Write,
+) -> Result<ExitCode, CommandError> {
     let storage = home.decided_ledger()?;
     if awaits_certified_state(&*storage).map_err(unreadable)? {
         return Err(CommandError::new(ExitCode::Error, AWAITS_CERTIFIED_STATE));
     }
-    let counts = write_state(&storage, home.genesis.cluster(), out)?;
+    let cluster = home.genesis.cluster();
+    let counts = match last {
+        None => write_state(&*storage, cluster, out)?,
+        Some(last) => {
+            let directory = scratch::directory()?;
+            let state = past::state_after(home, &storage, last, directory.path())?;
+            write_state(&*state, cluster, out)?
+        }
+    };
     if let Some(left_out) = counts.left_out() {
         tell(&format!("note: keys written: {}; left out: {left_out}", counts.written));
     }
@@ -118,7 +130,7 @@ pub(in crate::commands) fn seal_lines(
 
 /// Writes the seals, and then keys and values in the order of keys.
 pub(in crate::commands) fn write_state(
-    storage: &Ledger,
+    storage: &impl Storage,
     cluster: Digest,
     out: &mut impl Write,
 ) -> Result<StateCounts, CommandError> {

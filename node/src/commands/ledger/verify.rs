@@ -38,6 +38,12 @@ pub(super) fn run(
     }
     let (first_bad, reason) = found.bad.map_or((None, None), |(bad, why)| (bad, Some(why)));
     let ok = reason.is_none();
+    if ok && found.only_stored > 0 {
+        tell(&format!(
+            "warning: the results of the last {} blocks were not checked; no checkpoint certifies them, and they were not executed again",
+            found.only_stored
+        ));
+    }
     let mut facts = vec![
         ("height", json!(found.height.0)),
         ("blocks_checked", json!(found.blocks_checked)),

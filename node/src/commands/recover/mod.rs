@@ -83,7 +83,7 @@ pub fn run(args: RecoverArgs, out: &mut impl Write) -> Result<(), CommandError> 
     let file = args.out.as_deref();
     let keys = match file {
         Some(file) => write_file(file, &ledger, genesis.cluster())?,
-        None => write_state(&ledger, genesis.cluster(), &mut std::io::sink())?,
+        None => write_state(&*ledger, genesis.cluster(), &mut std::io::sink())?,
     };
     let report = Report {
         survivors: &survivors,

@@ -111,7 +111,7 @@ pub(super) fn run(path: &Path, directory: &Path, wait_s: u64) -> Result<Facts, C
 }
 
 fn running(home: &NodeHome, wait_s: u64) -> Result<Source, CommandError> {
-    let request = Request { order: Order::new(&home.key, &home.cluster), wait_s };
+    let request = Request { order: Order::new((), &home.key, &home.cluster), wait_s };
     let response =
         own_replica::post(home, PATH, &request, Duration::from_secs(wait_s) + STALL_MAX)?;
     let decided = response.header(DECIDED_HEADER).and_then(|height| height.parse().ok());

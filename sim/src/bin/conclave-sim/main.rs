@@ -24,7 +24,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 /// The options that a run with colluders or unequal parties would ignore.
-const OF_USUAL_RUNS: [&str; 16] = [
+const OF_USUAL_RUNS: [&str; 17] = [
     "replicas",
     "attack",
     "calm",
@@ -40,6 +40,7 @@ const OF_USUAL_RUNS: [&str; 16] = [
     "independent",
     "seals",
     "bursts",
+    "lost_journals",
     "plain",
 ];
 
@@ -220,6 +221,9 @@ struct Setting {
     /// Let crashes and stops follow starts at once
     #[arg(long)]
     bursts: bool,
+    /// Lose more journals than replicas may fail, and echo the survivors
+    #[arg(long)]
+    lost_journals: bool,
     /// Do not let the seed add features to those that are asked for
     #[arg(long)]
     plain: bool,
@@ -265,6 +269,7 @@ impl Setting {
             independent: self.independent,
             seals: self.seals,
             bursts: self.bursts,
+            lost_journals: self.lost_journals,
             plain: self.plain,
             colluders: self.colluders,
         }

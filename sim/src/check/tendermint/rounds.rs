@@ -1,6 +1,7 @@
 //! Rounds and heights begin in order. The first correct replica in a round has seen a quorum precommit in the round
 //! before (Algorithm 1, lines 47 and 55); otherwise f liars could drive all timeouts up. And no correct replica votes
 //! above the last block of its epoch, where a lock would outlive the voters of its polka.
+//! After too many lost journals, the openings of f+1 replicas begin a round too.
 //!
 //! The check does not see the messages of liars, and counts them as if they had precommitted in every round.
 
@@ -16,6 +17,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(in crate::check) struct Rounds {
     /// The highest round in which a reliable replica voted, and the replicas that precommitted in it.
     rounds: BTreeMap<(Epoch, Sequence), (View, BTreeSet<u16>)>,
+    /// The highest round in which each replica has voted without its journal.
+    echoed: BTreeMap<(Epoch, Sequence, u16), View>,
     /// The last block of each epoch that has ended.
     ends: BTreeMap<Epoch, Sequence>,
 }
@@ -30,6 +33,14 @@ impl Check for Rounds {
             Fact::Voted { replica, kind, statement, .. } if is_reliable(replica, roles) => {
                 self.count(replica, kind, &statement, roles)?;
                 self.judge_end(statement.epoch)
+            }
+            Fact::Echoed { replica, signed, .. } => {
+                let round = self
+                    .echoed
+                    .entry((Epoch(signed.epoch), Sequence(signed.sequence), replica))
+                    .or_default();
+                *round = View(signed.view).max(*round);
+                Ok(())
             }
             Fact::Executed { replica, executed }
                 if roles.is_sound(replica)
@@ -58,7 +69,10 @@ impl Rounds {
             left.retain(|_| round == highest.next());
             // A power failure may have kept the replica's own precommit from leaving.
             left.extend(roles.unreliable().chain([replica]));
-            if left.len() < roles.epochs.quorum(epoch) {
+            let echoed = self.echoed.range((epoch, height, 0)..=(epoch, height, u16::MAX));
+            let opened = echoed.filter(|(_, it)| **it >= round).count();
+            let is_opened = opened > 0 && opened + roles.traitors.len() > roles.epochs.f(epoch);
+            if left.len() < roles.epochs.quorum(epoch) && !is_opened {
                 return Err(format!("r{replica} votes {statement}, and only {left:?} are there"));
             }
             *highest = round;

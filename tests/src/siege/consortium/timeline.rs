@@ -6,6 +6,9 @@ use std::fmt;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
+/// The name under which an outage of the whole cluster is recorded.
+pub(super) const EVERYBODY: &str = "everybody";
+
 /// An interval of time, counted from the start of the siege.
 pub(super) type Span = Range<Duration>;
 
@@ -58,7 +61,7 @@ impl Timeline {
     /// How much of `span` lies in outages of this organization.
     pub(super) fn downtime(&self, organization: &str, span: &Span) -> Duration {
         let outages = self.outages.lock();
-        let own = outages.iter().filter(|(name, _)| name == organization);
+        let own = outages.iter().filter(|(name, _)| name == organization || name == EVERYBODY);
         own.map(|(_, outage)| overlap(outage, span)).sum()
     }
 

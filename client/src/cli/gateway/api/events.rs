@@ -65,7 +65,9 @@ impl From<EventError> for Problem {
         #[expect(clippy::wildcard_enum_match_arm, reason = "all else may pass")]
         match error {
             EventError::NoEvents(_) => Cause::NotFound.because(error),
-            EventError::Gap(Gap::Forgotten(_)) => Cause::EventForgotten.because(error),
+            EventError::Gap(Gap::Forgotten(_) | Gap::Recovered) => {
+                Cause::EventForgotten.because(error)
+            }
             EventError::Gap(_) => Cause::UnknownEvent.because(error),
             EventError::Read(CallFailure::Client(error)) => error.into(),
             _ => Cause::Unavailable.because(error),

@@ -36,7 +36,7 @@ pub(super) fn groups(cluster: &Cluster<'_>) -> Option<Finding> {
     let advice = if !cluster.faults().replicas_may_lie() {
         "Keep the data of all of them, and see \"A ledger differs from the certified state\" in docs/operate/incidents.md."
     } else if has_quorum {
-        "The largest group is a quorum, and the others fetch its state by themselves; find out why they differed."
+        "The largest group is a quorum, and the others fetch its state by themselves, or halt if they are independent; find out why they differed."
     } else {
         "Agree on the right build, and run `ledger rebuild` with it on each replica that differs from it; see \"Replicas \
          dispute their ledgers\" in docs/operate/incidents.md."

@@ -1,15 +1,20 @@
 //! Steps that take one replica down, from `docs/operate/routine.md` and `docs/operate/incidents.md`.
 
 use super::members;
-use crate::siege::consortium::member::Role;
+use crate::siege::consortium::member::{Member, Role};
 use crate::siege::consortium::organization::DEADLINE;
+use crate::siege::consortium::timeline::EVERYBODY;
 use crate::siege::consortium::world::{NEWCOMER, World};
 use crate::wait;
 use rand::RngExt as _;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The longest time for which a killed replica stays down. The others replace a leader in less.
 const DOWN_MS_MAX: u64 = 3_000;
+
+/// The old files are kept for the search for sealed values.
+const LOSE: &str = "cp -p replica/key backup.key; mv replica $(mktemp -dp . --suffix=.lost)";
 
 pub(super) fn restart(world: &mut World, index: usize) {
     world.members[index].restart_after(|member| member.node.stop());
@@ -25,9 +30,7 @@ pub(super) fn kill(world: &mut World, index: usize) {
 
 /// Loses the whole home, and makes it again from the backup of its key. A Raft replica has to be replaced instead.
 pub(super) fn lose_disk(world: &mut World, index: usize) {
-    // The old files are kept for the search for sealed values.
-    const LOSE: &str = "cp -p replica/key backup.key; mv replica $(mktemp -dp . --suffix=.lost)";
-    wait_for_another_archive(world, index);
+    wait_for_another_archive(world, &[index]);
     members::publish(world, index);
     if !world.faults.replicas_may_lie() {
         world.members[index].node.kill();
@@ -36,19 +39,47 @@ pub(super) fn lose_disk(world: &mut World, index: usize) {
     }
     world.members[index].restart_after(|member| {
         member.node.kill();
-        member.server.run(&format!(
-            "{LOSE}; mkdir replica; cp -p backup.key replica/key; cp exchange/genesis.toml replica
-            conclave-node init --restore --cluster-version {} --key replica/key --genesis replica/genesis.toml \
-             --members exchange/members.json --home replica",
-            members::VERSION
-        ));
-        member.configure();
+        remake_home(member);
     });
+}
+
+/// Loses two homes at once, so that no quorum is left to order a Rejoin.
+pub(super) fn lose_two_disks(world: &mut World, index: usize) {
+    let count = world.members.len();
+    let losers = [index, (index + world.random.random_range(1..count)) % count];
+    wait_for_another_archive(world, &losers);
+    members::publish(world, index);
+    Arc::clone(&world.timeline).outage(EVERYBODY, || {
+        losers.iter().for_each(|loser| world.members[*loser].node.kill());
+        for loser in losers {
+            remake_home(&world.members[loser]);
+            world.members[loser].node.start();
+        }
+        let [one, other] = losers.map(|loser| world.members[loser].id);
+        let command =
+            format!("timeout 60 conclave-node rejoin --lost {one},{other} --yes --home replica");
+        // It is refused until the replicas have learned of all changes of members.
+        wait::until_within(DEADLINE, "the ledger to continue", || {
+            let outcome = world.members[index].server.attempt(&command);
+            if outcome.code == 0 { Ok(()) } else { Err(outcome.stderr) }
+        });
+        losers.iter().for_each(|loser| world.members[*loser].wait_ready());
+    });
+}
+
+fn remake_home(member: &Member) {
+    member.server.run(&format!(
+        "{LOSE}; mkdir replica; cp -p backup.key replica/key; cp exchange/genesis.toml replica
+        conclave-node init --restore --cluster-version {} --key replica/key --genesis replica/genesis.toml \
+         --members exchange/members.json --home replica",
+        members::VERSION
+    ));
+    member.configure();
 }
 
 /// Replaces the ledger by a snapshot of any replica. An independent replica trusts only its own.
 pub(super) fn restore_snapshot(world: &mut World, index: usize) {
-    wait_for_another_archive(world, index);
+    wait_for_another_archive(world, &[index]);
     let any = world.random.random_range(0..world.members.len());
     let source = if world.members[index].role == Role::Independent { index } else { any };
     world.members[source].server.run(
@@ -65,14 +96,15 @@ pub(super) fn restore_snapshot(world: &mut World, index: usize) {
 }
 
 /// Ledgers are lost far more often here than in life, and the last copy of the old blocks must not be among them.
-fn wait_for_another_archive(world: &World, index: usize) {
+fn wait_for_another_archive(world: &World, losers: &[usize]) {
     let founders = world.members[..NEWCOMER].iter().enumerate();
-    let others = founders.filter(|(other, member)| *other != index && member.role != Role::Pruning);
+    let others =
+        founders.filter(|(other, member)| !losers.contains(other) && member.role != Role::Pruning);
     wait::until_within(DEADLINE, "another founder to have all old blocks", || {
         others
             .clone()
             .map(|(_, member)| member.has_blocks_up_to(1))
             .reduce(Result::or)
-            .expect("two or three")
+            .expect("three founders do not prune")
     });
 }

@@ -1,5 +1,7 @@
 //! `conclave-node repair`: what an operator does with the files of a stopped replica, for an image that has no shell.
 
+mod adopt;
+
 use super::ledger::{Home, height, unreadable};
 use super::{CommandError, binary_output, tell};
 use crate::runtime::evidence;
@@ -35,8 +37,19 @@ enum RepairCommand {
         #[command(flatten)]
         of: Of,
     },
-    /// Write a tar archive of the home to standard output, without its keys, for `recover` and `ledger diff`.
+    /// Write a tar archive of the home to standard output, without its keys, for `recover`, `repair adopt` and `ledger diff`.
     Pack(Of),
+    /// Take over a survivor's log, if a cluster that tolerates only crashes has lost most of its journals.
+    Adopt {
+        /// The output of `repair pack` for each survivor, made after all replicas were stopped.
+        #[arg(required = true, value_name = "PACK")]
+        packs: Vec<PathBuf>,
+        /// Go on although acknowledged writes may be lost, and fencing tokens may repeat.
+        #[arg(long)]
+        accept_loss: bool,
+        #[command(flatten)]
+        of: Of,
+    },
 }
 
 #[derive(Clone, Debug, clap::Args)]
@@ -51,6 +64,9 @@ pub(crate) fn run(args: RepairArgs) -> Result<(), CommandError> {
     let done = match args.command {
         RepairCommand::Wait => return wait(),
         RepairCommand::Pack(of) => return pack(&of.home),
+        RepairCommand::Adopt { packs, accept_loss, of } => {
+            adopt::run(&stopped(&of.home)?, &packs, accept_loss)?
+        }
         RepairCommand::SetLedgerAside(of) => set_ledger_aside(&stopped(&of.home)?)?,
         RepairCommand::DeleteOldLedgers(of) => delete_old_ledgers(&Home::load(&of.home)?)?,
         RepairCommand::Explain { name, of } => explain(&NodeConfig::load(&of.home)?.data, &name)?,

@@ -1,0 +1,63 @@
+//! Makes a journal for a replica that has lost its own, from those of stopped survivors. Raft's guarantees end here: an entry that
+//! only the lost journals held is gone, even if it was committed.
+
+use super::Raft;
+use super::record::{self, TermAndVote};
+use super::recovery::{Journal, RecoverError};
+use crate::agreement::engine::{JournalKey, Record};
+use crate::common::membership::Genesis;
+use crate::common::types::{ReplicaId, Sequence, Term};
+use crate::common::wire;
+
+/// More terms than the lost replicas can have used without the survivors. If both histories shared a term, an old disk that
+/// returns would take the other history's entries for its own.
+const TERMS_SKIPPED: u64 = 1 << 32;
+
+/// A copy of a survivor's journal, in a term that no replica has seen.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Adopted {
+    /// The index of the journal that was chosen.
+    pub source: usize,
+    /// The last entry of its log.
+    pub last: Sequence,
+    /// The voters after that entry.
+    pub voters: Vec<ReplicaId>,
+    /// The records of the new journal.
+    pub records: Vec<Record>,
+}
+
+impl Raft {
+    /// Copies the most up-to-date log (§5.4.1) of these journals.
+    ///
+    /// # Errors
+    /// If there is none, or one is damaged.
+    pub fn adopt(
+        genesis: &Genesis,
+        journals: Vec<Vec<(JournalKey, Vec<u8>)>>,
+    ) -> Result<Adopted, RecoverError> {
+        let (mut term, mut logs) = (Term::default(), Vec::new());
+        for journal in journals.into_iter().map(|records| Journal(records.into_iter().collect())) {
+            term = term
+                .max(journal.read::<TermAndVote>(record::TERM_AND_VOTE)?.unwrap_or_default().term);
+            logs.push((journal.log()?, journal));
+        }
+        let latest = logs
+            .into_iter()
+            .enumerate()
+            .max_by_key(|(_, (log, _))| (log.last().term, log.last().index));
+        let (source, (log, mut journal)) = latest.ok_or(RecoverError::Missing)?;
+        let voters = journal.epochs(genesis, &log)?.last().members.iter().map(|it| it.id).collect();
+        let term = term
+            .0
+            .checked_add(TERMS_SKIPPED)
+            .ok_or(RecoverError::Damaged(record::TERM_AND_VOTE))?;
+        journal.0.insert(
+            record::TERM_AND_VOTE,
+            wire::encode(&TermAndVote { term: Term(term), vote: None }),
+        );
+        let records =
+            journal.0.into_iter().map(|(key, bytes)| Record { key, bytes, lazy: false }).collect();
+        Ok(Adopted { source, last: log.last().index, voters, records })
+    }
+}

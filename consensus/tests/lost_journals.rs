@@ -1,0 +1,133 @@
+//! Replicas 2 and 3 lose their journals, and 2 echoes the survivors.
+
+use crate::common::cluster::{Cluster, Clustered, PbftCluster};
+use crate::common::fixture::replica_key;
+use conclave_consensus::agreement::engine::Engine as _;
+use conclave_consensus::agreement::lost_journals::{EchoOrder, EchoRefusal, EchoState};
+use conclave_consensus::agreement::pbft::message::Message;
+use conclave_consensus::agreement::statements::certificate::{Statement, Vote};
+use conclave_consensus::agreement::tendermint::Tendermint;
+use conclave_consensus::agreement::tendermint::message::Message as RoundMessage;
+use conclave_consensus::common::message::kind;
+use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, View};
+
+fn order<E: Clustered>(
+    cluster: &mut Cluster<E>,
+    id: u16,
+    lost: &[u16],
+) -> Result<EchoState, EchoRefusal> {
+    let order = EchoOrder::new(lost.iter().copied().map(ReplicaId));
+    cluster.nodes.get_mut(&id).expect("it runs").replica.host.order_echo(&order)
+}
+
+/// Replica 0 hears nothing, and 1 no last votes. So 2 and 3 execute a request that otherwise only the journal of 1 holds.
+fn keeps_a_block_that_only_one_journal_holds<E: Clustered>(
+    is_withheld: fn(&E::Message) -> bool,
+    wipe: fn(&mut Cluster<E>, u16, u64),
+) {
+    let mut cluster = Cluster::<E>::new(4, 1);
+    cluster.run_ms(200);
+    cluster.kill(0);
+    cluster.filter = Some(Box::new(move |_, _, to, message| to != 1 || !is_withheld(message)));
+    (1..4).for_each(|id| cluster.ask(id, 0, 1));
+    cluster.run_until("2 and 3 execute", |it| it.executed(2) == 1 && it.executed(3) == 1);
+    assert_eq!(cluster.executed(1), 0);
+    (1..4).for_each(|id| cluster.kill(id));
+    cluster.run_ms(200);
+
+    cluster.filter = None;
+    (0..2).for_each(|id| cluster.start(id));
+    wipe(&mut cluster, 2, 1);
+    cluster.start(2);
+    cluster.run_ms(5_000);
+    assert_eq!(cluster.executed(1), 0, "nothing is decided without the order");
+    order(&mut cluster, 2, &[2, 3]).expect("the list is right");
+    cluster.run_until("2 rejoins", |it| it.engine(2).status().normal);
+    cluster.run_until("all have the request", |it| (0..3).all(|id| it.executed(id) == 1));
+    assert!(matches!(order(&mut cluster, 2, &[2, 3]), Ok(EchoState::Rejoined(_))));
+    assert!((0..3).all(|id| cluster.node(id).evidence.is_empty()));
+    cluster.check_agreement();
+}
+
+#[test]
+fn pbft_keeps_a_block_that_only_one_journal_holds() {
+    keeps_a_block_that_only_one_journal_holds(
+        |it| matches!(it, Message::Commit(_)),
+        PbftCluster::wipe,
+    );
+}
+
+#[test]
+fn tendermint_keeps_a_block_that_only_one_journal_holds() {
+    let decides = |it: &RoundMessage| {
+        matches!(it, RoundMessage::Precommit(it) if it.polka.is_some())
+            || matches!(it, RoundMessage::Certificate(_))
+    };
+    keeps_a_block_that_only_one_journal_holds(decides, Cluster::<Tendermint>::wipe);
+}
+
+#[test]
+fn an_opening_does_not_help_a_liar_to_lead_a_survivor_into_a_far_round() {
+    let mut cluster = Cluster::<Tendermint>::new(4, 1);
+    cluster.run_ms(200);
+    (2..4).for_each(|id| cluster.kill(id));
+    cluster.wipe(2, 1);
+    cluster.start(2);
+    cluster.run_ms(5_000);
+    let statement = Statement {
+        epoch: Epoch(0),
+        view: View(1 << 40),
+        sequence: Sequence(1),
+        digest: Statement::NIL,
+    };
+    let vote = Vote::sign(statement, kind::PREPARE, &replica_key(1), &cluster.cluster());
+    cluster.send_all(1, &RoundMessage::Prevote(vote));
+    order(&mut cluster, 2, &[2, 3]).expect("the list is right");
+    cluster.run_until("the survivor follows the opening", |it| it.engine(0).status().view > 0);
+    assert_eq!(cluster.engine(0).status().view, 66);
+}
+
+#[test]
+fn a_list_that_does_not_fit_is_refused_and_nothing_is_signed() {
+    let mut cluster = PbftCluster::new(4, 1);
+    cluster.run_ms(200);
+    // The survivors never hear a Rejoin, so that replica 2 stays without its journal.
+    cluster.filter = Some(Box::new(|_, from, to, message| {
+        assert!(
+            from != 2
+                || !matches!(
+                    message,
+                    Message::ViewChange(_)
+                        | Message::Prepare(_)
+                        | Message::Commit(_)
+                        | Message::Checkpoint(_)
+                )
+        );
+        to == 2 || !matches!(message, Message::Rejoin(_))
+    }));
+    cluster.kill(2);
+    cluster.wipe(2, 1);
+    cluster.start(2);
+    cluster.run_ms(2_000);
+    let id = ReplicaId;
+    assert_eq!(order(&mut cluster, 0, &[2, 3]), Err(EchoRefusal::HasJournal));
+    assert_eq!(order(&mut cluster, 2, &[2]), Err(EchoRefusal::Unneeded));
+    assert_eq!(order(&mut cluster, 2, &[2, 3]), Err(EchoRefusal::NotLost(id(3))));
+    assert_eq!(order(&mut cluster, 2, &[2, 4]), Err(EchoRefusal::Stranger(id(4))));
+    assert_eq!(order(&mut cluster, 2, &[1, 3]), Err(EchoRefusal::Unlisted(id(2))));
+    assert_eq!(order(&mut cluster, 2, &[1, 2, 3]), Err(EchoRefusal::TooFew { left: 1, needed: 2 }));
+
+    [1, 3].into_iter().for_each(|id| cluster.kill(id));
+    cluster.run_ms(4_000);
+    assert_eq!(order(&mut cluster, 2, &[2, 3]), Err(EchoRefusal::Silent(id(1))));
+
+    // A survivor that turns out to be lost voids an order before it takes effect.
+    cluster.start(1);
+    cluster.run_ms(2_000);
+    order(&mut cluster, 2, &[2, 3]).expect("the list seems right");
+    cluster.kill(1);
+    cluster.wipe(1, 2);
+    cluster.start(1);
+    cluster.run_ms(5_000);
+    assert_eq!(order(&mut cluster, 2, &[2, 3]), Err(EchoRefusal::Outdated));
+}

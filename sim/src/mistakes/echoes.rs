@@ -1,0 +1,55 @@
+//! The mistakes in echoing the survivors after too many lost journals.
+
+use super::{FAULTS, Mistake, Shape, mistake};
+use crate::check::echoes;
+use crate::plan::short::Length;
+use crate::world::lost_journals::REJOIN;
+use conclave_config::Protocol;
+
+const PBFT: Shape = Shape { lost_journals: true, length: Length::Short, ..FAULTS };
+const TENDERMINT: Shape = Shape { protocol: Protocol::Tendermint, ..PBFT };
+const BOTH: &[Shape] = &[PBFT, TENDERMINT];
+
+const ECHOES: &[&str] = &[echoes::NAME];
+
+pub(super) const ALL: &[Mistake] = &[
+    mistake("echo-of-too-few", "the survivors need not meet every quorum", ECHOES, BOTH),
+    mistake("echo-of-one-survivor", "the vote of one survivor is echoed", ECHOES, BOTH),
+    mistake(
+        "opening-too-low",
+        "an opening may contradict a forgotten vote",
+        &["one signature for one slot"],
+        BOTH,
+    ),
+    mistake(
+        "opening-in-any-view",
+        "another primary may build on an empty opening",
+        ECHOES,
+        &[PBFT],
+    ),
+    mistake(
+        "view-changes-not-merged",
+        "an echoed VIEW-CHANGE has the certificates of one survivor",
+        ECHOES,
+        &[PBFT],
+    ),
+    mistake("suspicions-not-echoed", "an echoing replica sends no SUSPECT", &[REJOIN], &[PBFT]),
+    mistake(
+        "split-votes-not-echoed",
+        "an echoing replica stays silent if the survivors disagree",
+        &[REJOIN],
+        &[TENDERMINT],
+    ),
+    mistake(
+        "checkpoint-echoed-unchecked",
+        "a CHECKPOINT is echoed without the own ledger",
+        ECHOES,
+        BOTH,
+    ),
+    mistake(
+        "opening-before-blocks",
+        "a replica opens before it has the survivors' blocks",
+        ECHOES,
+        BOTH,
+    ),
+];

@@ -1,0 +1,34 @@
+//! The part of a plan in which more journals are lost at once than replicas may fail.
+
+use super::faults::FaultPicker;
+use super::{Plan, rare};
+use crate::random::Random;
+
+/// For how long the faults of a run go on beyond its usual end, so that they meet the echoes. Microseconds.
+const AFTERMATH: u64 = 3_000_000;
+
+/// The time of the loss, and the generator that decides its details.
+#[derive(Clone, Debug)]
+pub struct LossPlan {
+    /// Microseconds.
+    pub at: u64,
+    /// It chooses the victims and what their operators do.
+    pub random: Random,
+}
+
+pub(super) fn add(plan: &mut Plan) {
+    let mut random = Random::new(plan.seed ^ u64::from_le_bytes(*b"two lost"));
+    let at = random.below(plan.heal_at);
+    if !plan.faults.is_empty() {
+        let (n, clients) = (plan.speeds.len() as u16, plan.clients.len());
+        let ends = usize::from(n) + clients + plan.hostile.len();
+        let mut faults = FaultPicker { random: &mut random, n, clients, ends }.all(AFTERMATH);
+        for _ in 0..random.below(4) {
+            let id = random.below(n.into()) as u16;
+            faults.push((random.below(AFTERMATH), rare::interruption(id, &mut random)));
+        }
+        plan.faults.extend(faults.into_iter().map(|(after, fault)| (plan.heal_at + after, fault)));
+        plan.heal_at += AFTERMATH;
+    }
+    plan.lost_journals = Some(LossPlan { at, random });
+}

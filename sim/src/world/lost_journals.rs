@@ -1,0 +1,252 @@
+//! More journals are lost at once than replicas may fail, and operators order their replicas to echo the survivors.
+//!
+//! Every property has to hold across the loss. A lying survivor may block the rejoin, and may hide a block for which no correct
+//! survivor has voted. So with liars the loss waits until there is no such block, and the run may end without a rejoin.
+
+use super::World;
+use crate::check::Fact;
+use crate::engine::Simulated;
+use crate::node::home::Standing;
+use crate::node::{ExecutionCost, Loss, Node};
+use crate::plan::Fault;
+use crate::plan::lost_journals::LossPlan;
+use crate::random::Random;
+use conclave_consensus::agreement::lost_journals::EchoOrder;
+use conclave_consensus::agreement::statements::certificate::Statement;
+use conclave_consensus::common::types::ReplicaId;
+use conclave_crypto::reached;
+
+/// The name of the property that a quorum votes again.
+pub(crate) const REJOIN: &str = "lost journals rejoin";
+
+/// The longest wait for a moment at which a victim is ahead of all survivors. Microseconds.
+const AIMING: u64 = 150_000;
+
+/// The time between two turns of the operators, microseconds.
+const TURN: u64 = 50_000;
+
+/// The time after the faults within which the next replica has to rejoin, in timeouts.
+const TIMEOUTS_MAX: u64 = 400;
+
+/// The time after the faults for which liars may block the rejoin before the run ends, microseconds.
+const BLOCKED: u64 = 10_000_000;
+
+/// The course of the loss.
+pub(super) struct LostJournals {
+    stage: Stage,
+    /// When the stage next has something to do, microseconds.
+    due: u64,
+    random: Random,
+}
+
+enum Stage {
+    Before,
+    /// These replicas are about to lose their journals.
+    Aiming(Vec<u16>),
+    /// No quorum has its journals.
+    Lost {
+        /// The victims that stay down for as long as the others suffice.
+        absent: Vec<u16>,
+        /// The number of voters without a journal, and when it last changed.
+        count: (usize, u64),
+    },
+    /// A quorum has had its journals since this time.
+    Over(u64),
+    /// The run has ended at one of the limits of echoing.
+    Abandoned,
+}
+
+impl LostJournals {
+    pub(super) fn new(LossPlan { at, random }: LossPlan) -> Self {
+        Self { stage: Stage::Before, due: at, random }
+    }
+
+    /// From when on the cluster owes its clients replies; `None` if not yet.
+    pub(super) fn over_at(&self) -> Option<u64> {
+        if let Stage::Over(at) = self.stage { Some(at) } else { None }
+    }
+
+    pub(super) fn is_abandoned(&self) -> bool {
+        matches!(self.stage, Stage::Abandoned)
+    }
+
+    /// Whether other faults may destroy data now.
+    pub(super) fn allows_losses(&self) -> bool {
+        matches!(self.stage, Stage::Before | Stage::Over(_))
+    }
+
+    pub(super) fn keeps_down(&self, id: u16) -> bool {
+        matches!(&self.stage, Stage::Lost { absent, .. } if absent.contains(&id))
+    }
+}
+
+impl<E: Simulated> World<E> {
+    /// Advances the loss after an event.
+    pub(super) fn lose_journals(&mut self) {
+        let now = self.fabric.now;
+        let Some(LostJournals { stage, due, mut random }) =
+            self.lost_journals.take_if(|it| now >= it.due || matches!(it.stage, Stage::Aiming(_)))
+        else {
+            return;
+        };
+        let (stage, due) = match stage {
+            Stage::Before => {
+                (Stage::Aiming(self.choose_victims(&mut random)), now + random.below(AIMING))
+            }
+            Stage::Aiming(victims) if self.is_moment_to_lose(&victims, now >= due) => {
+                (self.lose(victims, &mut random), now + TURN)
+            }
+            Stage::Aiming(_) if now >= due + 10 * AIMING => (Stage::Over(0), u64::MAX),
+            Stage::Aiming(_) => (stage, due),
+            Stage::Lost { absent, count } => (self.operate(absent, count, &mut random), now + TURN),
+            Stage::Over(_) | Stage::Abandoned => (stage, u64::MAX),
+        };
+        self.lost_journals = Some(LostJournals { stage, due, random });
+    }
+
+    /// Chooses the victims, and often cuts survivors off, so that as few as possible learn of the last blocks.
+    fn choose_victims(&mut self, random: &mut Random) -> Vec<u16> {
+        let (n, quorum) = self.voters_and_quorum();
+        let mut voters = Vec::from_iter(self.voters().filter(|it| it.traitor.is_none()));
+        // A replica that has lost data already is no survivor.
+        voters.sort_by_cached_key(|node| (!node.is_faulty(), random.draw()));
+        let mut victims = Vec::from_iter(voters.iter().map(|node| node.id));
+        let most = if self.changing.is_some() { n - quorum + 1 } else { quorum - 1 };
+        let count = random.between((n - quorum + 1) as u64, most as u64) as usize;
+        let survivors = victims.split_off(count.min(victims.len()));
+        if self.healed_at.is_none()
+            && self.fabric.checks.roles().traitors.is_empty()
+            && random.chance(700)
+        {
+            let side = survivors.into_iter().take(n - quorum).map(Into::into).collect();
+            self.strike(Fault::Partition { side, one_way: false });
+        }
+        self.ask_for(3);
+        victims
+    }
+
+    fn is_moment_to_lose(&self, victims: &[u16], is_late: bool) -> bool {
+        let correct = self.voters().filter(|it| it.traitor.is_none());
+        let (victims, survivors): (Vec<&Node<E>>, Vec<_>) =
+            correct.partition(|it| victims.contains(&it.id));
+        let height = |nodes: &[&Node<E>]| nodes.iter().filter_map(|it| it.height()).max();
+        let is_known = |commit: &Statement| {
+            survivors.iter().any(|it| it.commits.contains(commit) || it.vouched >= commit.sequence)
+        };
+        (is_late || height(&victims) > height(&survivors))
+            && (self.fabric.checks.roles().traitors.is_empty()
+                || victims.iter().flat_map(|it| &it.commits).all(is_known))
+    }
+
+    fn lose(&mut self, mut victims: Vec<u16>, random: &mut Random) -> Stage {
+        let now = self.fabric.now;
+        reached!("too many journals are lost");
+        self.fabric.trace.line(now, format_args!("the journals of {victims:?} are lost"));
+        for &id in &victims {
+            self.crash(id);
+            let node = &mut self.nodes[usize::from(id)];
+            // An independent replica could not make up for the blocks that the survivors lack.
+            let may_refetch = !node.home.is_independent
+                || (self.fabric.checks.roles().forgetful.iter().all(|it| victims.contains(it))
+                    && !self.prunes);
+            let with_ledger =
+                std::mem::take(&mut node.flipped) || (random.chance(800) && may_refetch);
+            node.lose_journal(with_ledger);
+            node.must_keep_journal = false;
+            if random.chance(200) {
+                node.execution =
+                    ExecutionCost { block: 400_000, request: 0, until: now + 3_000_000 };
+            }
+            if with_ledger {
+                self.fabric.checks.roles_mut().repair(id);
+            }
+            self.forget(id);
+        }
+        if random.chance(400) {
+            // The survivors' ledgers lose their last blocks, which only journals hold then.
+            self.strike(Fault::Blackout { down: 20_000 });
+        }
+        self.strike(Fault::Mend);
+        let (count, (n, quorum)) = ((victims.len(), now), self.voters_and_quorum());
+        victims.truncate(if random.chance(500) { n - quorum } else { 0 });
+        Stage::Lost { absent: victims, count }
+    }
+
+    /// One turn of the operators.
+    fn operate(&mut self, mut absent: Vec<u16>, count: (usize, u64), random: &mut Random) -> Stage {
+        let (now, (n, quorum)) = (self.fabric.now, self.voters_and_quorum());
+        let lost =
+            Vec::from_iter(self.voters().filter(|it| it.lost == Some(Loss::Known)).map(|it| it.id));
+        let count = if lost.len() == count.0 { count } else { (lost.len(), now) };
+        let has_liars = !self.fabric.checks.roles().traitors.is_empty();
+        let waited = self.healed_at.map_or(0, |healed| now - healed.max(count.1));
+        // The others may need them once they have a quorum, or for the last checkpoint of other voters.
+        if lost.len() <= n - quorum || (self.changing.is_some() && waited > BLOCKED / 2) {
+            absent.drain(..).for_each(|id| self.start(id));
+        }
+        self.end += TURN;
+        if lost.is_empty()
+            && self.voters().any(|it| {
+                it.traitor.is_none()
+                    && it.status().is_some_and(|it| it.epoch >= self.fabric.chronicle.roster.epoch)
+            })
+        {
+            reached!("all replicas have rejoined after too many lost journals");
+            self.learned_ms = self.learned_timeout_ms();
+            return Stage::Over(now);
+        }
+        if lost.len() >= quorum || (has_liars && waited > BLOCKED) {
+            self.done = true;
+            return Stage::Abandoned;
+        }
+        if waited
+            > TIMEOUTS_MAX * self.patience * self.timeout().max(self.learned_ms * 1000)
+                + self.ahead_ms * 1000
+        {
+            self.report_waiters(REJOIN, &format!("{lost:?} have not rejoined"));
+        }
+        for id in 0..self.fabric.n {
+            self.order_echo(id, random);
+        }
+        Stage::Lost { absent, count }
+    }
+
+    /// Gives a rejoining replica the list of the lost voters in its epoch, or now and then one that leaves too few survivors.
+    fn order_echo(&mut self, id: u16, random: &mut Random) {
+        let node = &self.nodes[usize::from(id)];
+        let Some(process) =
+            node.process.as_ref().filter(|it| it.is_rejoining() && node.traitor.is_none())
+        else {
+            return;
+        };
+        let voters = &process.decode_context.membership;
+        let (mut lost, survivors): (Vec<ReplicaId>, Vec<_>) = voters.ids().partition(|it| {
+            let voter = &self.nodes[usize::from(it.0)];
+            voter.lost == Some(Loss::Known) || voter.home.standing == Standing::Retired
+        });
+        let is_wrong = random.chance(300);
+        if is_wrong {
+            lost.extend(survivors.into_iter().skip(voters.sizes().n() - voters.sizes().quorum()));
+        }
+        let mut order = EchoOrder::new(lost);
+        order.force = is_wrong;
+        let Some(process) = &mut self.nodes[usize::from(id)].process else { return };
+        let reply = process.replica.order_echo(&order);
+        self.fabric.trace.line(
+            self.fabric.now,
+            format_args!("r{id} is told that {:?} are lost: {reply:?}", order.lost),
+        );
+        if reply.is_ok() {
+            self.fabric.saw(&Fact::OrderedToEcho { replica: id, lost: &order.lost });
+        }
+    }
+
+    fn voters(&self) -> impl Iterator<Item = &Node<E>> {
+        self.nodes.iter().filter(|node| self.fabric.chronicle.is_voter(node.id))
+    }
+
+    fn voters_and_quorum(&self) -> (usize, usize) {
+        let n = self.fabric.chronicle.voters().len();
+        (n, self.fabric.genesis.faults().of(n).quorum())
+    }
+}

@@ -1,0 +1,84 @@
+//! The same ledger continues after more journals were lost than replicas may fail.
+
+use crate::sealed::sh;
+use conclave_tests::{Cluster, Setup, Workload, audit, wait};
+
+/// Replicas 2 and 3 lose their disks under load. The clients keep running.
+fn rejoins(setup: &Setup) {
+    let mut cluster = Cluster::start_with(setup);
+    sh(&cluster, "client 0 put ship 'at sea' --receipt old.json").succeeds();
+    let load = Workload::start(cluster.client_home(1), "load", 4);
+    load.wait_for_more(200);
+    cluster.nodes[2..].iter_mut().for_each(|node| node.kill());
+    for node in &mut cluster.nodes[2..] {
+        node.wipe();
+        node.start();
+    }
+    let command = "conclave-node rejoin --lost 2,3";
+    wait::until("doctor to print the command", || {
+        let said = cluster.conclave(0, &["doctor"]).stdout;
+        if said.contains("waiting does not help") && said.contains(command) {
+            Ok(())
+        } else {
+            Err(said)
+        }
+    });
+    sh(&cluster, &format!("echo | {command} --home net/node2"))
+        .exits(4)
+        .says(&["no order was given"]);
+    let rejoined = sh(&cluster, &format!("echo y | {command} --home net/node2"))
+        .succeeds()
+        .says(&["acme (0), globex (1)"]);
+    assert!(rejoined.stdout.starts_with("Rejoined at block "), "{}", rejoined.stdout);
+    cluster.wait_ready();
+    load.wait_for_more(100);
+    let acknowledged = load.finish();
+    sh(&cluster, "conclave receipt check old.json --home net/node0").succeeds();
+    assert!(cluster.nodes.iter().all(|node| node.status_number("evidence") == Ok(0)));
+    audit::every_replica_has(&mut cluster, &acknowledged);
+}
+
+#[test]
+fn two_pbft_replicas_rejoin_on_one_command() {
+    rejoins(&Setup::default());
+}
+
+#[test]
+fn two_tendermint_replicas_rejoin_on_one_command() {
+    rejoins(&Setup::tendermint());
+}
+
+#[test]
+fn two_raft_replicas_adopt_the_log_of_the_third() {
+    let mut cluster = Cluster::start_with(&Setup::raft());
+    let load = Workload::start(cluster.client_home(0), "load", 4);
+    load.wait_for_more(200);
+    let acknowledged = load.finish();
+    cluster.wait_settled(acknowledged.height());
+    cluster.stop_all();
+    cluster.nodes[1..].iter().for_each(|node| node.wipe());
+    sh(&cluster, "conclave-node repair pack --home net/node0 >pack; head -c 10240 pack >cut")
+        .succeeds();
+    let adopt = |id: usize, words: &str| {
+        sh(&cluster, &format!("conclave-node repair adopt {words} --home net/node{id}"))
+    };
+    adopt(0, "pack --accept-loss").exits(3).says(&["has a journal"]);
+    adopt(1, "pack").exits(3).says(&["--accept-loss"]);
+    adopt(1, "cut --accept-loss").exits(3).says(&["cut has no intact journal"]);
+    (1..3).for_each(|id| drop(adopt(id, "pack --accept-loss").succeeds()));
+
+    cluster.start_all();
+    cluster.wait_ready();
+    sh(&cluster, "client 0 put after 1").succeeds();
+    assert!(cluster.nodes[0].status_number("view").expect("it runs") > 1 << 32);
+    audit::every_replica_has(&mut cluster, &acknowledged);
+}
+
+#[test]
+fn a_replica_whose_votes_are_signed_adopts_no_journal() {
+    let cluster = Cluster::generate(&Setup::default());
+    cluster
+        .operator(1, &["repair", "adopt", "pack", "--accept-loss"])
+        .exits(3)
+        .says(&["conclave-node rejoin"]);
+}
