@@ -2,7 +2,7 @@
 
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::clients::sealing::{Cause, Draft, Keyring, SealError};
-use conclave_consensus::common::types::{ClientId, Sequence};
+use conclave_consensus::common::types::Sequence;
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::governance::extended::{Denial, Operation, Reply};
 use conclave_consensus::execution::governance::seals::{Generation, Recipient, Seal, Seals};
@@ -156,7 +156,7 @@ impl Client {
             return Err(ClientError::Invalid(why.to_owned()).into());
         }
         let names = overview.governance.organizations.keys();
-        let mut owned = names.filter(|name| is_owner_in(&overview, self.key(), name));
+        let mut owned = names.filter(|name| overview.is_owner_in(self.key(), name));
         let organization =
             owned.next().ok_or(GovernError::Denied(governance::Denial::NotAuthorized))?.clone();
         self.read_list(Consistency::Linearizable, Instant::now()).await?;
@@ -226,7 +226,7 @@ impl Client {
                 seal.organization
             )));
         }
-        if !is_owner_in(&ownership.overview, self.key(), &seal.organization) {
+        if !ownership.overview.is_owner_in(self.key(), &seal.organization) {
             return Err(invalid(Denial::NotOwnerIn(seal.organization.clone())));
         }
         let prefix = seal.prefix.as_bytes();
@@ -275,13 +275,9 @@ impl Client {
 impl Ownership {
     fn add(&self, draft: &mut Draft, recipient: Signed<Recipient>) -> Result<(), ClientError> {
         draft
-            .add(recipient, &self.seals, |key, name| is_owner_in(&self.overview, key, name))
+            .add(recipient, &self.seals, |key, name| self.overview.is_owner_in(key, name))
             .map_err(invalid)
     }
-}
-
-pub(super) fn is_owner_in(overview: &Overview, key: ClientId, organization: &str) -> bool {
-    overview.governance.is_owner_in(&overview.configuration.members, key, organization)
 }
 
 pub(super) fn require_done(reply: Option<Reply>) -> Result<(), GovernError> {

@@ -12,7 +12,7 @@ use conclave_crypto::Signed;
 use conclave_crypto::encryption_key::EncryptionKey;
 use std::time::Instant;
 
-use super::owner::{Ownership, is_owner_in, require_done};
+use super::owner::{Ownership, require_done};
 use crate::client::Client;
 use crate::error::ClientError;
 use crate::governing::{GovernError, needs_version};
@@ -94,7 +94,7 @@ impl Client {
         {
             known.push(*published);
         }
-        let is_owner = |key, name: &str| name == organization && is_owner_in(overview, key, name);
+        let is_owner = |key, name: &str| name == organization && overview.is_owner_in(key, name);
         known.retain(|it| seals.check_recipient(it, &self.cluster(), is_owner).is_ok());
         Ok(known.into_iter().max_by_key(|it| it.value.number))
     }

@@ -88,11 +88,9 @@ fn unwanted_reader(
     // Nobody can write under the own prefix of an organization that has left.
     overview.governance.organizations.values().find(|it| holds(it))?;
     let is_expelled = |name: &str| overview.governance.former_names.contains(name);
-    let has_owner = |it: &Recipient| {
-        overview.governance.is_owner_in(&overview.configuration.members, it.owner, &it.organization)
-    };
     let is_replaced = |it: &&Recipient| {
-        (sealer == own || it.organization == own) && (seals.has_replaced(it) || !has_owner(it))
+        (sealer == own || it.organization == own)
+            && (seals.has_replaced(it) || !overview.is_owner_in(it.owner, &it.organization))
     };
     let (condition, reader) = match generation.recipients().find(|it| is_expelled(&it.organization))
     {
@@ -118,12 +116,11 @@ fn unwanted_reader(
 /// The organization of this client or owner.
 async fn organization_of(
     client: &Client,
-    Overview { governance, configuration, .. }: &Overview,
+    overview: &Overview,
 ) -> Result<Option<String>, ClientError> {
     if let Some(entry) = client.entry_of(client.key()).await? {
         return Ok(Some(entry.organization));
     }
-    let is_own =
-        |name: &&String| governance.is_owner_in(&configuration.members, client.key(), name);
-    Ok(governance.organizations.keys().find(is_own).cloned())
+    let is_own = |name: &&String| overview.is_owner_in(client.key(), name);
+    Ok(overview.governance.organizations.keys().find(is_own).cloned())
 }

@@ -95,6 +95,12 @@ impl Overview {
         let learners = self.governance.learners.values().map(|learner| &learner.member);
         self.configuration.members.iter().chain(learners)
     }
+
+    /// Whether this key is an owner's of this organization.
+    #[must_use]
+    pub fn is_owner_in(&self, key: ClientId, organization: &str) -> bool {
+        self.governance.is_owner_in(&self.configuration.members, key, organization)
+    }
 }
 
 /// A registered client.

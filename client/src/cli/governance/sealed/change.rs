@@ -118,15 +118,12 @@ impl Renew {
     /// Renews every seal of the owner's organizations. One that fails does not keep the others from it.
     pub(super) async fn run(self, client: &Client, common: &Common) -> Result<(), Failure> {
         let (overview, seals) = (ask::overview(client).await?, client.seals().await?);
-        let (state, voters) = (&overview.governance, &overview.configuration.members);
-        if !state.owners().contains(&client.key()) {
+        if !overview.governance.owners().contains(&client.key()) {
             return Err(ask::denied(&Denial::NotAuthorized));
         }
         let (mut renewed, mut failure) = (Vec::new(), None::<Failure>);
-        for seal in seals
-            .prefixes
-            .iter()
-            .filter(|it| state.is_owner_in(voters, client.key(), &it.organization))
+        for seal in
+            seals.prefixes.iter().filter(|it| overview.is_owner_in(client.key(), &it.organization))
         {
             if let Err(error) =
                 self.renew(client, (&seal.prefix, &seals, &overview), &mut renewed, common).await
@@ -158,11 +155,10 @@ impl Renew {
         {
             renewed.push(apply(client, &draft, self.dry_run, common).await?);
         }
-        let Overview { governance, configuration, .. } = overview;
-        let has_owner = |it: &Recipient| {
-            governance.is_owner_in(&configuration.members, it.owner, &it.organization)
+        let is_replaced = |it: &&Recipient| {
+            seals.has_replaced(it) || !overview.is_owner_in(it.owner, &it.organization)
         };
-        draft.recipients().find(|it| seals.has_replaced(it) || !has_owner(it)).map_or(Ok(()), |old| {
+        draft.recipients().find(is_replaced).map_or(Ok(()), |old| {
             Err(Failure::invalid(format!(
                 "{prefix:?} is still sealed for {}, although that key or its owner was replaced; ask for the new recipient file, and give it to `conclave sealed add`",
                 named(old)

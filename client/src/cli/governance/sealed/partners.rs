@@ -5,7 +5,6 @@ use conclave_client_lib::client::Client;
 use conclave_client_lib::sealing::Recipient;
 use conclave_config::genesis::join_file::organization_name;
 use conclave_config::home::recipient_file;
-use conclave_consensus::execution::governance::Overview;
 use conclave_crypto::Signed;
 use conclave_records::decode;
 use std::path::{Path, PathBuf};
@@ -85,10 +84,11 @@ async fn other_member_named(
     else {
         return Ok(None);
     };
-    let Overview { governance, configuration, .. } = ask::overview(client).await?;
-    let mut others = governance
+    let overview = ask::overview(client).await?;
+    let mut others = overview
+        .governance
         .organizations
         .keys()
-        .filter(|it| !governance.is_owner_in(&configuration.members, client.key(), it));
+        .filter(|it| !overview.is_owner_in(client.key(), it));
     Ok(others.find(|it| it.to_lowercase() == name).cloned())
 }
