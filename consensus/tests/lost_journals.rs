@@ -88,6 +88,25 @@ fn an_opening_does_not_help_a_liar_to_lead_a_survivor_into_a_far_round() {
 }
 
 #[test]
+fn a_replica_that_echoes_still_counts_as_lost_for_the_next_operator() {
+    let (mut cluster, lost) = (Cluster::<Tendermint>::new(7, 1), [3, 4, 5, 6]);
+    cluster.run_ms(200);
+    lost.into_iter().for_each(|id| cluster.kill(id));
+    for id in [3, 4] {
+        cluster.wipe(id, id.into());
+        cluster.start(id);
+    }
+    cluster.run_ms(5_000);
+    order(&mut cluster, 3, &lost).expect("the list is right");
+    for _ in 0..100 {
+        cluster.run_ms(50);
+        assert!(cluster.engine(4).rejoining_peers().contains(&ReplicaId(3)));
+    }
+    order(&mut cluster, 4, &lost).expect("the list is still right");
+    cluster.run_until("both rejoin", |it| (3..5).all(|id| it.engine(id).status().normal));
+}
+
+#[test]
 fn a_list_that_does_not_fit_is_refused_and_nothing_is_signed() {
     let mut cluster = PbftCluster::new(4, 1);
     cluster.run_ms(200);

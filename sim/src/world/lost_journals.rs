@@ -175,6 +175,12 @@ impl<E: Simulated> World<E> {
     /// One turn of the operators.
     fn operate(&mut self, mut absent: Vec<u16>, count: (usize, u64), random: &mut Random) -> Stage {
         let (now, (n, quorum)) = (self.fabric.now, self.voters_and_quorum());
+        // A crash can undo a Rejoin that was not durable yet.
+        for node in self.nodes.iter_mut().filter(|it| it.traitor.is_none()) {
+            if node.process.as_ref().is_some_and(|it| it.is_rejoining()) {
+                node.lost.get_or_insert(Loss::Known);
+            }
+        }
         let lost =
             Vec::from_iter(self.voters().filter(|it| it.lost == Some(Loss::Known)).map(|it| it.id));
         let count = if lost.len() == count.0 { count } else { (lost.len(), now) };

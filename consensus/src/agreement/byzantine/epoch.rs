@@ -64,8 +64,10 @@ pub(super) struct Epochs {
     rejoins: BTreeMap<ReplicaId, PendingRejoin>,
     refused: BTreeMap<ReplicaId, u64>,
     /// Members whose signed Rejoins say that they lost their journals, and that have not rejoined since: they vote in
-    /// no view of this epoch. Each has the time of its last Rejoin.
-    unable: BTreeMap<ReplicaId, u64>,
+    /// no view of this epoch.
+    unable: BTreeSet<ReplicaId>,
+    /// The time of each member's last request to rejoin. A vote does not take that back, since it may be an echo.
+    asking: BTreeMap<ReplicaId, u64>,
     /// The Rejoin that was handed to the ledger and is not executed: its sequence, and the replica that rejoins.
     delivered: Option<(Sequence, ReplicaId)>,
     /// Set when this replica lost its journal.
@@ -189,6 +191,7 @@ impl<E: Hooks> Core<E> {
         self.claim_nonce(&end);
         if let Some(Change::Rejoin(rejoin)) = &end.batch.change {
             self.epochs.unable.remove(&rejoin.value.replica);
+            self.epochs.asking.remove(&rejoin.value.replica);
         }
         self.out.push(Effect::EpochEnded(Arc::clone(&end)));
         self.epoch_ends.push(end);
@@ -213,7 +216,8 @@ impl<E: Hooks> Core<E> {
         }
         self.epochs.ending = None;
         self.epochs.rejoins.clear();
-        self.epochs.unable.retain(|member, _| self.membership.contains(*member));
+        self.epochs.unable.retain(|member| self.membership.contains(*member));
+        self.epochs.asking.retain(|member, _| self.membership.contains(*member));
         self.epochs.delivered = None;
         self.epochs.asked_ms = None;
         self.accused.clear();
@@ -252,7 +256,8 @@ impl<E: Hooks> Core<E> {
             return core.reject(from, Reject::EpochPast(epoch));
         }
         core.note_lost(replica);
-        if core.epochs.unable.insert(replica, core.now_ms).is_none() {
+        core.epochs.asking.insert(replica, core.now_ms);
+        if core.epochs.unable.insert(replica) {
             engine.check_leader();
         }
         let clock = engine.request_clock();
@@ -300,13 +305,13 @@ impl<E: Hooks> Core<E> {
     /// A member that has started and asks its peers for its own votes is not among them: it has its answers sooner than
     /// a view can change, and where too few replicas answer there is no quorum to change it.
     pub(crate) fn cannot_lead(&self, member: ReplicaId) -> bool {
-        self.epochs.unable.contains_key(&member)
+        self.epochs.unable.contains(&member)
     }
 
     /// The members that keep asking to rejoin. A member whose journal was found again stops asking, although it may not vote for
     /// a while.
     pub(crate) fn asking_to_rejoin(&self) -> BTreeSet<ReplicaId> {
-        let asking = self.epochs.unable.iter().filter(|(_, last)| self.now_ms < *last + ASKING_MS);
+        let asking = self.epochs.asking.iter().filter(|(_, last)| self.now_ms < *last + ASKING_MS);
         asking.map(|(member, _)| *member).collect()
     }
 
