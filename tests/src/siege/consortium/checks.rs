@@ -1,7 +1,6 @@
 //! The final checks that belong to no load.
 
 use super::member::{Member, Role};
-use super::organization::DEADLINE;
 use super::world::{FOUNDERS, HARBOR, SEALED_MARKER, World, concurrently};
 use crate::shell::Shell;
 use crate::{Outcome, wait};
@@ -20,7 +19,7 @@ pub(super) fn prepare(world: &World) {
     let heights = world.members.iter().map(|it| it.node.status_number("height").expect("it runs"));
     let height = heights.max().expect("there are members");
     concurrently(&world.members, |member| {
-        wait::until_within(DEADLINE, "a replica to have all blocks", || {
+        wait::until_within(world.ledger_deadline(), "a replica to have all blocks", || {
             member.has_blocks_up_to(height)
         });
         member.server.run(
@@ -117,7 +116,7 @@ pub(super) fn require(holds: bool, fault: impl FnOnce() -> String) -> Result<(),
 
 /// Runs a script whose work grows with the length of the siege.
 fn run_at_length(world: &World, shell: &Shell, script: &str) -> Result<Outcome, String> {
-    succeeded(shell.attempt_within(DEADLINE + world.order.time, script))
+    succeeded(shell.attempt_within(world.ledger_deadline(), script))
 }
 
 /// Fails a check with a command's output unless the command has succeeded.

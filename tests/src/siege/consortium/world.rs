@@ -133,6 +133,11 @@ impl World {
         self.vote(proposer, motion, "--module exchange/module.wasm", self.members.len());
     }
 
+    /// The limit for work on the whole ledger, such as fetching it over the slow link. It grows with the length of the siege.
+    pub(super) fn ledger_deadline(&self) -> std::time::Duration {
+        DEADLINE + self.order.time
+    }
+
     /// Waits until a member's owner sees every passed change in force.
     pub(super) fn wait_for_changes(&self, index: usize) {
         self.organization(index).owner(&format!("proposals --wait --timeout {DEADLINE:?}"));

@@ -100,7 +100,7 @@ fn wait_for_another_archive(world: &World, losers: &[usize]) {
     let founders = world.members[..NEWCOMER].iter().enumerate();
     let others =
         founders.filter(|(other, member)| !losers.contains(other) && member.role != Role::Pruning);
-    wait::until_within(DEADLINE, "another founder to have all old blocks", || {
+    wait::until_within(world.ledger_deadline(), "another founder to have all old blocks", || {
         others
             .clone()
             .map(|(_, member)| member.has_blocks_up_to(1))
