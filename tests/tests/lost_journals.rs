@@ -57,6 +57,16 @@ fn two_raft_replicas_adopt_the_log_of_the_third() {
     cluster.wait_settled(acknowledged.height());
     cluster.stop_all();
     cluster.nodes[1..].iter().for_each(|node| node.wipe());
+    sh(&cluster, "mv net/node2 lost; mkdir net/node2; cp -p lost/key net/genesis.toml net/node2")
+        .succeeds();
+    let restore = "conclave-node init --restore --cluster-version 5 --key net/node2/key --genesis net/node2/genesis.toml --home net/node2";
+    sh(&cluster, restore).exits(3).says(&["--for-adoption"]);
+    sh(&cluster, &format!("{restore} --for-adoption; cp lost/node.toml net/node2")).succeeds();
+    for command in ["start", "rejoin --lost 1,2"] {
+        sh(&cluster, &format!("conclave-node {command} --home net/node2"))
+            .exits(3)
+            .says(&["repair adopt"]);
+    }
     sh(&cluster, "conclave-node repair pack --home net/node0 >pack; head -c 10240 pack >cut")
         .succeeds();
     let adopt = |id: usize, words: &str| {

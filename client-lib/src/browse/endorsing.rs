@@ -89,7 +89,7 @@ impl Browser {
     pub async fn compare(&self, receipt: &EndorsedReceipt) -> Result<Comparison, BrowseError> {
         let own = Vec::from_iter(self.voters().into_iter().filter(|it| self.is_own(it)));
         let mut found =
-            Err("this home lists no replica of its own; `conclave-node independent` does that"
+            Err("this home lists no replica of its own; give your replica's home, or run `conclave-node independent`"
                 .to_owned());
         for (replica, reply) in self.attestations(own, receipt.header()).await {
             match reply {

@@ -27,18 +27,40 @@ pub fn restore(
     members: Option<&Path>,
     governance: &GovernanceOptions,
 ) -> Result<Member, ConfigError> {
+    restore_if(options, members, governance, require_restorable)
+}
+
+/// As [`restore`], for a replica that cannot rejoin and is about to adopt a survivor's journal. It does not start before that.
+///
+/// # Errors
+/// When the key is not a replica's present one, or the home is whole.
+pub fn restore_for_adoption(
+    options: &InitOptions,
+    members: Option<&Path>,
+    governance: &GovernanceOptions,
+) -> Result<Member, ConfigError> {
+    restore_if(options, members, governance, |_, _, _| Ok(()))
+}
+
+fn restore_if(
+    options: &InitOptions,
+    members: Option<&Path>,
+    governance: &GovernanceOptions,
+    check: fn(&Path, &Member, Algorithm) -> Result<(), ConfigError>,
+) -> Result<Member, ConfigError> {
     let (home, genesis) = (&options.home, genesis::load(&options.genesis)?);
     let members = match members {
         Some(path) => MembersFile::load(path, &genesis)?,
         None => MembersFile::of_home(home, &genesis)?,
     };
     let key = SecretKey::read_pem(&options.key)?;
-    let advice = "give --members a new file from `conclave members --save`, or for the key of an owner or client use \
-                  `conclave init --key`";
+    let advice = "give --members a new file from `conclave members --save` or from another replica's home, or for the key of \
+                  an owner or client use `conclave init --key`";
     let member = entry_of(key.public(), &genesis, &members, advice).map_err(|message| {
         ConfigError::Invalid { path: options.key.clone(), line: None, message }
     })?;
-    require_restorable(home, &member, Algorithm::of(&genesis))?;
+    super::client_home::refuse_home(home)?;
+    check(home, &member, Algorithm::of(&genesis))?;
     let place = HomePaths {
         genesis: reference(&options.genesis, home)?,
         key: reference(&options.key, home)?,
@@ -91,13 +113,13 @@ fn require_restorable(
     member: &Member,
     protocol: Algorithm,
 ) -> Result<(), ConfigError> {
-    super::client_home::refuse_home(home)?;
     if protocol.engine().rejoins() || home.join("data/journal").exists() {
         return Ok(());
     }
     Err(ConfigError::Option(format!(
         "with protocol {protocol}, replica {0} cannot return without its journal; if its data has survived, move that \
-         into the home as data/, and otherwise replace it with `conclave propose add-replica --replaces {0}`",
+         into the home as data/, and otherwise replace it with `conclave propose add-replica --replaces {0}`; if most \
+         journals are lost, add --for-adoption",
         member.id
     )))
 }

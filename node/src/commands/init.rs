@@ -58,6 +58,9 @@ pub struct InitArgs {
     /// status` shows it.
     #[arg(long, requires = "cluster_version", conflicts_with = "new_cluster")]
     restore: bool,
+    /// With --restore: make the home of a Raft replica without its journal, for `repair adopt`.
+    #[arg(long, requires = "restore")]
+    for_adoption: bool,
     /// With --join or --restore: the cluster's members, from `conclave members --save`; needed once they have changed.
     #[arg(long, value_name = "FILE", requires = "running")]
     members: Option<PathBuf>,
@@ -132,10 +135,12 @@ pub fn run(args: InitArgs) -> Result<(), CommandError> {
     let options = InitOptions { genesis, key, home, http_address };
     let governance = GovernanceOptions { version: args.cluster_version, owner };
     if args.restore {
-        let Member { id, organization, .. } =
-            from_key::restore(&options, members.as_deref(), &governance)?;
+        let restore =
+            if args.for_adoption { from_key::restore_for_adoption } else { from_key::restore };
+        let next = if args.for_adoption { "repair adopt PACK" } else { "start" };
+        let Member { id, organization, .. } = restore(&options, members.as_deref(), &governance)?;
         let (home, mut out) = (shell_word(&options.home), std::io::stdout().lock());
-        writeln!(out, "replica {id} of {organization}: conclave-node start --home {home}")?;
+        writeln!(out, "replica {id} of {organization}: conclave-node {next} --home {home}")?;
         if members.is_none() {
             writeln!(
                 out,

@@ -4,7 +4,7 @@ use super::{CommandError, own_replica, tell};
 use crate::http::rejoin::{PATH, Progress, Rejoin};
 use conclave_config::ExitCode;
 use conclave_config::home::node_config::NodeHome;
-use conclave_consensus::agreement::lost_journals::EchoOrder;
+use conclave_consensus::agreement::lost_journals::{EchoOrder, EchoRefusal};
 use conclave_consensus::common::types::ReplicaId;
 use std::io::{self, Write as _};
 use std::path::PathBuf;
@@ -40,6 +40,12 @@ pub(crate) struct RejoinArgs {
 /// Checks the list, asks the operator, gives the order, and shows what the replica awaits until it has rejoined.
 pub(crate) fn run(args: RejoinArgs) -> Result<(), CommandError> {
     let home = NodeHome::load(&args.home)?;
+    if !home.genesis.faults().replicas_may_lie() {
+        return Err(CommandError::new(
+            ExitCode::InvalidInput,
+            EchoRefusal::Unsupported.to_string(),
+        ));
+    }
     let mut order = EchoOrder::new(args.lost.into_iter().map(ReplicaId));
     (order.force, order.dry_run) = (args.force, true);
     let mut shown = String::new();
@@ -47,6 +53,9 @@ pub(crate) fn run(args: RejoinArgs) -> Result<(), CommandError> {
         match give(&home, &order)? {
             Progress::Survivors(names) => {
                 confirm(&names, args.yes)?;
+                tell(
+                    "The order holds until the replica rejoins or restarts, even if you end this command.",
+                );
                 order.dry_run = false;
             }
             Progress::Awaits(what) if what == shown => sleep(PAUSE),

@@ -35,8 +35,9 @@ pub enum NodeError {
     /// The journal is lost or cannot be trusted, and the protocol has no way to let this replica vote again.
     #[error(
         "{0}; this replica may have forgotten votes and writes that it acknowledged, so it does not start and leaves its \
-         files as they are: see whether its disk is mounted, and never make its home again; a new replica \
-         can take its place (`conclave propose add-replica --help`); if the other replicas are no majority, see `conclave-node recover --help`"
+         files as they are: see whether its disk is mounted, and never give it an empty journal; a new replica \
+         can take its place (`conclave propose add-replica --help`); if the other replicas are not a majority, see \
+         `conclave-node repair adopt --help`, or if no journal is left, `conclave-node recover --help`"
     )]
     Forgotten(String),
     /// The storage failed.

@@ -81,7 +81,9 @@ fn journal_in(pack: &Path, home: &Home) -> Result<Records, CommandError> {
     );
     unpack_journal(file, directory.path()).map_err(|error| unusable(error.to_string()))?;
     let found = journal::inspect(directory.path(), &home.genesis.cluster(), &home.resources);
-    let found = found.map_err(|error| unusable(error.without_advice()))?;
+    let unpacked = directory.path().to_string_lossy();
+    let found = found
+        .map_err(|error| unusable(error.without_advice().replace(&*unpacked, "data/journal")))?;
     if found.damaged {
         Err(unusable("its last write is damaged".to_owned()))
     } else {

@@ -12,6 +12,7 @@ mod writes;
 
 use conclave_client_lib::client::DetailedStatus;
 use conclave_config::Algorithm;
+use conclave_consensus::agreement::engine::Reason;
 use conclave_consensus::clients::frames::client_wire::{NodeStatus, StatusDetails};
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::quorum::{Faults, Quorums};
@@ -457,7 +458,12 @@ fn unsettled(cluster: &Cluster<'_>) -> Option<Finding> {
     let wish = |(row, _)| {
         let row: &DetailedStatus = row;
         let last = row.details.as_ref()?.last_suspicion.as_ref()?;
-        (last.time_ms.saturating_add(RECENT_MS) > cluster.now_ms).then_some((row, last))
+        // A lost journal has its own finding, and says nothing about speed.
+        let is_explained = [Reason::PrimaryRejoining, Reason::RejoinOverdue]
+            .iter()
+            .any(|it| it.name() == last.reason);
+        (last.time_ms.saturating_add(RECENT_MS) > cluster.now_ms && !is_explained)
+            .then_some((row, last))
     };
     let wishes: Vec<_> = cluster.answers().filter_map(wish).collect();
     // Up to f replicas may be faulty; one of f+1 is correct.
