@@ -80,7 +80,8 @@ fn an_opening_does_not_help_a_liar_to_lead_a_survivor_into_a_far_round() {
         sequence: Sequence(1),
         digest: Statement::NIL,
     };
-    let vote = Vote::sign(statement, kind::PREPARE, &replica_key(1), &cluster.cluster());
+    let signature = replica_key(1).sign(&statement.covered(&cluster.cluster(), kind::PREPARE));
+    let vote = Vote { statement, signature };
     cluster.send_all(1, &RoundMessage::Prevote(vote));
     order(&mut cluster, 2, &[2, 3]).expect("the list is right");
     cluster.run_until("the survivor follows the opening", |it| it.engine(0).status().view > 0);
