@@ -3,6 +3,7 @@
 use crate::forms::{Forms, Input, explain};
 use crate::interface::{argument, kind, number, status};
 use crate::invocation::{Fault, Function, Invocation, invoke};
+use crate::table::trial;
 use crate::{Application, Caller, Refused, Role, State};
 use conclave_guest::finish;
 
@@ -18,6 +19,7 @@ pub fn run<A: Application>(kind: u32) -> ! {
         kind::QUERY => invoke::<A>(state, Invocation::Query(input).into()),
         kind::CHECK => invoke::<A>(state, Invocation::Check.into()),
         kind::CONFIGURE => configure::<A>(state, input),
+        kind::TABLES => try_tables::<A>(state, input),
         _ => advise::<A>(kind, input),
     };
     match result {
@@ -44,6 +46,14 @@ fn deploy<A: Application>(state: &mut State<'_>, setup: &str) -> Result<String, 
 #[inline(never)]
 fn configure<A: Application>(state: &mut State<'_>, setup: &str) -> Result<String, Fault> {
     finish(status::CONFIGURED, &invoke::<A>(state, Function::Configure(setup))?)
+}
+
+#[inline(never)]
+fn try_tables<A: Application>(state: &mut State<'_>, input: &str) -> Result<String, Fault> {
+    let (setup, rows): (String, Vec<_>) =
+        serde_json::from_str(input).map_err(|_| Fault::Malformed)?;
+    deploy::<A>(state, &setup)?;
+    Ok(trial::reply(state, &rows)?)
 }
 
 #[inline(never)]

@@ -16,6 +16,8 @@ pub mod kind {
     pub const EXPLAIN: u32 = 5;
     /// Runs `configure`.
     pub const CONFIGURE: u32 = 8;
+    /// Runs `deploy`, and then says how the tables that it has reindexed would store some rows.
+    pub const TABLES: u32 = 9;
 }
 
 /// The argument of the import `argument`.

@@ -192,7 +192,10 @@ impl<'a, 'rows> Host<'a, 'rows> {
 
     /// The writes of every run are applied, so a reader's ordered query must make none.
     fn writable(&mut self) -> Option<&mut State<'rows>> {
-        let may_write = matches!(self.arguments.kind, kind::DEPLOY | kind::CALL | kind::CONFIGURE);
+        let may_write = matches!(
+            self.arguments.kind,
+            kind::DEPLOY | kind::CALL | kind::CONFIGURE | kind::TABLES
+        );
         (may_write || mistake!("module-query-writes")).then_some(self.state)
     }
 

@@ -186,6 +186,34 @@ impl Module {
         Some(why).filter(|why| !why.is_empty())
     }
 
+    /// The name and the version as which it can be deployed, if it says so as the libraries for Rust and AssemblyScript do.
+    #[must_use]
+    pub fn declared(&self) -> Option<(String, u32)> {
+        let nameless = Arguments { name: "", ..self.arguments(kind::DEPLOY, "") };
+        let End::Finished(status::REFUSED, why) = self.ask(nameless, Export::Run)? else {
+            return None;
+        };
+        let (version, name) = why.strip_prefix("the module is version ")?.split_once(" of ")?;
+        Some((name.to_owned(), version.parse().ok()?))
+    }
+
+    /// Makes a run of the kind [`kind::TABLES`], and returns its reply or its refusal. `None` if it ends in another way.
+    #[must_use]
+    pub fn try_tables(
+        &self,
+        rows: &dyn Rows,
+        environment: Environment,
+        previous: Option<u32>,
+        input: &str,
+    ) -> Option<Result<String, String>> {
+        let arguments = Arguments { previous, ..self.arguments(kind::TABLES, input) };
+        match self.ask_on(rows, environment, arguments, Export::Run)? {
+            End::Finished(status::REPLY, json) => Some(Ok(json)),
+            End::Finished(status::REFUSED, why) => Some(Err(why)),
+            End::Finished(..) | End::Trapped(_) | End::Returned => None,
+        }
+    }
+
     /// Whether its export `overflow` shows that it was built without checks for integer overflow.
     #[must_use]
     pub fn wraps_on_overflow(&self) -> bool {
@@ -209,8 +237,18 @@ impl Module {
             value_bytes_max: 0,
             fuel: fuel::MODULE_MAX,
         };
+        self.ask_on(&NoRows, nowhere, arguments, export)
+    }
+
+    fn ask_on(
+        &self,
+        rows: &dyn Rows,
+        environment: Environment,
+        arguments: Arguments<'_>,
+        export: Export,
+    ) -> Option<End> {
         let mut end = None;
-        host::metered(&NoRows, nowhere, "", |state| {
+        host::metered(rows, environment, "", |state| {
             end = self.instantiate(state, arguments, export).ok();
             Ok(String::new())
         });

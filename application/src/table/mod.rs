@@ -10,6 +10,8 @@ mod page;
 mod reindexing;
 #[cfg(test)]
 mod tests;
+#[cfg(target_arch = "wasm32")]
+pub(crate) mod trial;
 
 pub use page::Page;
 
@@ -27,9 +29,13 @@ const TEXT_BYTES_MAX: usize = 256;
 /// The entries of an index are stored, so give the index a new name whenever you change its function.
 pub type Index<T> = (&'static str, fn(&T) -> Option<IndexValue>);
 
-/// A row's value in an index: a text or a number. Make it with `into()`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct IndexValue(String);
+/// A row's value in an index: a text or a number. Make it with `into()`. One index has only texts, or only numbers.
+#[derive(Clone, Debug, Eq)]
+pub struct IndexValue {
+    /// The value as it stands in a key.
+    text: String,
+    is_number: bool,
+}
 
 /// Rows of one type, each under an id, with indexes that follow every change. Its keys begin with its name and `/`, and
 /// nothing else may write there.
@@ -161,14 +167,20 @@ impl<T: Json> Table<T> {
         [self.name, "/by/", index, "/"].concat()
     }
 
-    fn entry_key(&self, index: &str, IndexValue(value): &IndexValue, id: &str) -> Vec<u8> {
-        [self.name, "/by/", index, "/", value, "/", id].concat().into_bytes()
+    fn entry_key(&self, index: &str, value: &IndexValue, id: &str) -> Vec<u8> {
+        [self.name, "/by/", index, "/", &value.text, "/", id].concat().into_bytes()
     }
 }
 
 impl IndexValue {
     fn fits(&self) -> bool {
-        self.0.len() <= TEXT_BYTES_MAX
+        self.text.len() <= TEXT_BYTES_MAX
+    }
+}
+
+impl PartialEq for IndexValue {
+    fn eq(&self, other: &Self) -> bool {
+        self.text == other.text
     }
 }
 
@@ -176,7 +188,9 @@ impl IndexValue {
 impl From<&str> for IndexValue {
     fn from(text: &str) -> Self {
         let is_plain = text.bytes().all(|byte| byte != b'%' && byte != b'/');
-        Self(if is_plain { text.to_owned() } else { text.replace('%', "%25").replace('/', "%2F") })
+        let text =
+            if is_plain { text.to_owned() } else { text.replace('%', "%25").replace('/', "%2F") };
+        Self { text, is_number: false }
     }
 }
 
@@ -196,7 +210,7 @@ impl From<String> for IndexValue {
 impl From<u64> for IndexValue {
     fn from(number: u64) -> Self {
         let digits = number.to_string();
-        Self([&"00000000000000000000"[digits.len()..], &digits].concat())
+        Self { text: [&"00000000000000000000"[digits.len()..], &digits].concat(), is_number: true }
     }
 }
 

@@ -120,6 +120,27 @@ fn each_mistake_has_its_sentence_and_no_cursor_leaves_its_value() {
 }
 
 #[test]
+fn a_foreign_cursor_or_the_wrong_kind_of_value_gives_no_page() {
+    with_state(|state| {
+        BY_BOTH.reindex(state, 0)?;
+        BY_BOTH.insert(state, "acme/7", &("2026".into(), 2026))?;
+        for (page, words) in [
+            (BY_BOTH.page(state, "owner", "2026", Some("acme/7"), 9), "not the `next`"),
+            (
+                BY_BOTH.page_between(state, "amount", 0..=9, Some("2026/acme/7"), 9),
+                "not the `next`",
+            ),
+            (BY_BOTH.page(state, "amount", "2026", None, 9), "has numbers, not texts"),
+            (BY_BOTH.page_between(state, "owner", 0..=3000, None, 9), "has texts, not numbers"),
+        ] {
+            assert!(page.unwrap_err().reason().contains(words), "{words}");
+        }
+        assert_eq!(BY_BOTH.page(state, "owner", "2027", None, 9)?.ids().count(), 0);
+        Ok(())
+    });
+}
+
+#[test]
 fn a_long_text_that_was_stored_before_its_index_does_not_stop_the_migration() {
     let long = "x".repeat(5_000);
     let environment = Environment {

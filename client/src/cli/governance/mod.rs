@@ -9,8 +9,8 @@
 //! | [`checks`] | the precautions that execution cannot take: evidence and warnings |
 //! | [`vote`]   | proposes and approves, with these precautions                             |
 //!
-//! `addresses`, `configuring`, `deploying`, `module_file`, `prefixes`, `readiness`, `rehearsal` and `repeated` have further precautions.
-//! `state_file` reads the keys of a recovery, and each of the others has a command or two.
+//! `addresses`, `configuring`, `deploying`, `module_file`, `prefixes`, `readiness`, `rehearsal`, `repeated` and
+//! `table_trial` have further precautions. `state_file` reads the keys of a recovery, and each of the others has a command or two.
 
 mod addresses;
 pub(super) mod anchor;
@@ -40,6 +40,7 @@ pub(super) mod report;
 pub(super) mod sealed;
 pub(super) mod settings;
 mod state_file;
+mod table_trial;
 mod taken_over;
 pub(super) mod vote;
 mod written;

@@ -6,6 +6,7 @@ use conclave_application::host::{Environment, Invocation, Rows, Visitor, Writes}
 use conclave_application::{Input, Refused, fuel};
 use conclave_client_lib::applications::reason_with;
 use conclave_client_lib::client::Client;
+use conclave_client_lib::text::printable;
 use conclave_config::ExitCode;
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::applications::{Advice, Failure as Reason, Inquiry};
@@ -18,6 +19,7 @@ use std::time::UNIX_EPOCH;
 use tokio::runtime::Handle;
 
 use super::ask;
+use super::table_trial::{Row, TableTrial};
 use super::written::Written;
 use crate::cli::common::run_blocking;
 use crate::cli::output::Failure;
@@ -35,22 +37,22 @@ struct RemoteRows {
     is_incomplete: Cell<bool>,
 }
 
-/// Refuses a deployment that would fail now. Returns a warning if that cannot be told, or if a module's `check` would
-/// refuse the rows afterwards. That is only a warning, since calls may finish a migration.
+/// Refuses a deployment that would fail now, or whose tables do not fit the stored ones. Returns a warning if that cannot be
+/// told, or if a module's `check` would refuse the rows afterwards. That is only a warning, since calls may finish a migration.
 pub(super) async fn rehearse(
     client: &Client,
     overview: &Overview,
     deploy: &Deploy,
     module: Option<Module>,
-) -> Result<Option<String>, Failure> {
-    let (advice, warning) = match module {
+) -> Result<Vec<String>, Failure> {
+    let (advice, warnings) = match module {
         Some(module) => run(client, overview, deploy.clone(), module).await?,
-        None => (client.advice(&Inquiry::Rehearse(deploy.clone())).await, None),
+        None => (client.advice(&Inquiry::Rehearse(deploy.clone())).await, Vec::new()),
     };
     let Advice::Rehearsed(result) = advice else {
-        return Ok(Some("the deployment could not be tried before the vote".to_owned()));
+        return Ok(vec!["the deployment could not be tried before the vote".to_owned()]);
     };
-    result.map(|()| warning).map_err(|(reason, words)| {
+    result.map(|()| warnings).map_err(|(reason, words)| {
         let message = format!(
             "no vote was cast, since the deployment would fail: {}",
             reason_with(&reason, words.as_deref())
@@ -64,20 +66,20 @@ async fn run(
     overview: &Overview,
     deploy: Deploy,
     module: Module,
-) -> Result<(Advice, Option<String>), Failure> {
+) -> Result<(Advice, Vec<String>), Failure> {
     let listed = ask::send(client, &Operation::ListApplications).await?;
     let Reply::Applications(mut deployments) = listed.reply else { return Err(ask::unexpected()) };
     let known = deployments.0.remove(&deploy.application);
     let previous = known.as_ref().and_then(|it| it.version);
     // The cluster denies this with better words than the module would.
     if previous >= Some(deploy.version) {
-        return Ok((Advice::Rehearsed(Ok(())), None));
+        return Ok((Advice::Rehearsed(Ok(())), Vec::new()));
     }
     if module.has_events()
         && let refusal @ Advice::Rehearsed(Err(_)) =
             client.advice(&Inquiry::CheckEvents(deploy.clone())).await
     {
-        return Ok((refusal, None));
+        return Ok((refusal, Vec::new()));
     }
     let environment = environment(overview, &deploy, listed.height.next().0);
     let rows = RemoteRows::new(client, overview, known.map(|_| deploy.application));
@@ -96,11 +98,22 @@ async fn run(
             (reason, words)
         });
         if rows.is_incomplete.get() {
-            return Ok((Advice::None, None));
+            return Ok((Advice::None, Vec::new()));
         }
-        let has_rows = result.is_ok() && rows.application.is_some();
-        let warning = has_rows.then(|| check(&module, &Written { rows: &rows, writes: &run.writes }, environment));
-        Ok((Advice::Rehearsed(result), warning.flatten()))
+        if result.is_err() || rows.application.is_none() {
+            return Ok((Advice::Rehearsed(result), Vec::new()));
+        }
+        let (written, environment) = (Written { rows: &rows, writes: &run.writes }, Environment { fuel: CHECK_FUEL, ..environment });
+        let try_tables = |batch: &[Row]| {
+            let input = serde_json::json!([deploy.setup, batch]).to_string();
+            module.try_tables(&rows, environment, previous, &input)
+        };
+        let warnings = TableTrial { rows: &written, module: &try_tables }.run().map_err(|why| {
+            let why = printable(&why);
+            Failure::new(ExitCode::Refused, format!("no vote was cast, since the module would fail on the stored rows: {why} (add --force if later calls migrate them)"))
+        })?;
+        let warnings = warnings.iter().map(|it| printable(it)).chain(check(&module, &written, environment));
+        Ok((Advice::Rehearsed(result), warnings.collect()))
     })
     .await
 }
@@ -153,7 +166,6 @@ fn check(
     rows: &Written<'_, RemoteRows>,
     environment: Environment,
 ) -> Option<String> {
-    let environment = Environment { fuel: CHECK_FUEL, ..environment };
     let reply = module.run(rows, environment, Invocation::Check).ok().map(|(run, _)| run.reply);
     match reply.filter(|_| !rows.rows.is_incomplete.get()).map(|it| it.map_err(Reason::from)) {
         Some(Ok(_)) => None,

@@ -19,13 +19,15 @@ const LIBRARY: &[(&str, &str)] = library! {
     "src/interface.rs" "src/invocation.rs" "src/lib.rs" "src/sample.rs" "src/sandbox/mod.rs" "src/state/imported.rs"
     "src/state/metered.rs" "src/state/mod.rs" "src/native.rs" "src/rows.rs" "src/tests.rs" "guest/src/allocator.rs"
     "src/crypto.rs" "src/envelope.rs" "src/sandbox/memory.rs" "src/sandbox/process.rs" "src/table/mod.rs"
-    "src/table/page.rs" "src/table/reindexing.rs" "src/table/tests.rs"
+    "src/table/page.rs" "src/table/reindexing.rs" "src/table/tests.rs" "src/table/trial.rs"
 };
 
 const TEMPLATE: &[(&str, &str)] = &[
     ("Cargo.toml", include_str!("template/manifest.toml")),
     ("src/lib.rs", include_str!("template/lib.rs")),
     ("src/main.rs", "conclave_application::module!(rules::Escrow);\n"),
+    ("dev/setup.json", "{\"acme\": 100, \"globex\": 100, \"initech\": 100, \"umbrella\": 100}\n"),
+    ("dev/upgrade.json", "{}\n"),
     (".gitignore", "/target\n"),
     // A checkout that changes the ends of lines would build other bytes.
     (".gitattributes", "* -text\n"),
@@ -54,7 +56,7 @@ pub(super) fn create(name: &str) -> Result<(), Failure> {
     }
     LIBRARY.iter().try_for_each(|(path, text)| write(&root.join("conclave").join(path), text))?;
     note(&format!(
-        "the rules and their test are in {name}/src/lib.rs; next: conclave application build {name}"
+        "the rules and their test are in {name}/src/lib.rs; next: conclave application dev {name}"
     ));
     Ok(())
 }

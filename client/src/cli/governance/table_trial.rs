@@ -1,0 +1,199 @@
+//! Lets a new module read all stored rows of its tables before the vote, and compares what it would store with what is there.
+//!
+//! The module names the tables that its `deploy` reindexes. `conclave_application::Table` has the layout of their keys.
+
+use conclave_application::host::Rows;
+use conclave_consensus::execution::kv::prefix_end;
+use serde::Deserialize;
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
+
+/// A module frees little memory within a run, so each run gets about this many bytes of rows.
+const BATCH_BYTES: usize = 128 << 10;
+
+/// The trial gives up after so many keys of one listing.
+const KEYS_MAX: usize = 2_000_000;
+
+/// The most entries of an index that are looked at again, because they did not fit their rows.
+const SUSPECTS_MAX: usize = 16;
+
+/// A key and its value.
+pub(super) type Row = (String, String);
+
+/// A row's JSON as the module would write it, and the keys of its entries in the indexes.
+type Rewritten = (String, Vec<String>);
+
+/// Runs the module on some rows, as `Module::try_tables` does.
+type Run<'a> = &'a dyn Fn(&[Row]) -> Option<Result<String, String>>;
+
+/// The trial of one module.
+pub(super) struct TableTrial<'a> {
+    /// The rows as the module's `deploy` leaves them.
+    pub(super) rows: &'a dyn Rows,
+    pub(super) module: Run<'a>,
+}
+
+enum Stop {
+    /// Calls would fail, or pages would be wrong.
+    Fault(String),
+    Incomplete,
+}
+
+/// The row `NAME/indexes`.
+#[derive(Default, Deserialize)]
+struct Indexes {
+    built: Vec<String>,
+    building: Vec<String>,
+}
+
+impl TableTrial<'_> {
+    /// Returns warnings, or the reason why the module does not fit the rows. A module that knows no such trial passes.
+    pub(super) fn run(&self) -> Result<Vec<String>, String> {
+        let Ok((tables, _)) = self.rewrite(&[]) else { return Ok(Vec::new()) };
+        let mut warnings = Vec::new();
+        let tried = tables.iter().try_for_each(|it| self.try_table(it, &mut warnings));
+        match tried.and_then(|()| self.find_abandoned(&tables, &mut warnings)) {
+            Ok(()) => {}
+            Err(Stop::Fault(why)) => return Err(why),
+            Err(Stop::Incomplete) => warnings.push(
+                "the module could not read all rows of its tables before the vote".to_owned(),
+            ),
+        }
+        Ok(warnings)
+    }
+
+    fn try_table(&self, table: &str, warnings: &mut Vec<String>) -> Result<(), Stop> {
+        let indexes =
+            self.get(&format!("{table}/indexes"))?.and_then(|it| serde_json::from_str(&it).ok());
+        let Indexes { built, building } = indexes.unwrap_or_default();
+        // Each entry should turn up twice: once for its row, and once in its index.
+        let (mut unmatched, mut changes) = (BTreeSet::new(), BTreeMap::new());
+        self.batches(&format!("{table}/rows/"), |batch| {
+            for ((key, stored), (written, entries)) in batch.iter().zip(self.rewrite(batch)?.1) {
+                unmatched.extend(entries);
+                if *stored == written {
+                    continue;
+                }
+                let [stored, written] = [stored, &written].map(|it| it.parse().unwrap_or_default());
+                if let Some(field) = field_only_in(&stored, &written) {
+                    changes.entry("lost").or_insert_with(|| format!("the module ignores the field `{field}` of {key}, and erases it when it writes that row"));
+                }
+                if let Some(field) = field_only_in(&written, &stored).filter(|_| building.is_empty()) {
+                    changes.entry("new").or_insert_with(|| format!("pages show {key} without the new field `{field}` until that row is written; building an index writes all rows"));
+                }
+            }
+            Ok(())
+        })?;
+        warnings.extend(changes.into_values());
+        built.iter().try_for_each(|index| self.try_index(table, index, &mut unmatched))
+    }
+
+    fn try_index(
+        &self,
+        table: &str,
+        index: &str,
+        unmatched: &mut BTreeSet<String>,
+    ) -> Result<(), Stop> {
+        let prefix = format!("{table}/by/{index}/");
+        self.batches(&prefix, |batch| {
+            for (key, _) in batch {
+                if !unmatched.remove(key) {
+                    unmatched.insert(key.clone());
+                }
+            }
+            Ok(())
+        })?;
+        let suspects = unmatched
+            .iter()
+            .filter_map(|it| Some((it, it.strip_prefix(&prefix)?.split_once('/')?.1)));
+        // Calls go on meanwhile, so a mismatch counts only if the row stays the same around a second look.
+        for (entry, id) in suspects.take(SUSPECTS_MAX) {
+            let key = format!("{table}/rows/{id}");
+            let (before, is_stored, after) =
+                (self.get(&key)?, self.get(entry)?.is_some(), self.get(&key)?);
+            let row = before.clone().map(|json| (key.clone(), json));
+            let is_expected =
+                self.rewrite(row.as_slice())?.1.iter().any(|(_, entries)| entries.contains(entry));
+            if before == after && is_stored != is_expected {
+                return Err(Stop::Fault(format!(
+                    "the stored index {index} has another value for {key} than the module computes; give the index a new name"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Warns of stored tables that the module does not name. To a module that has renamed one, it looks empty.
+    fn find_abandoned(
+        &self,
+        tables: &BTreeSet<String>,
+        warnings: &mut Vec<String>,
+    ) -> Result<(), Stop> {
+        let mut stored: Option<String> = None;
+        self.batches("", |batch| {
+            for (key, value) in batch {
+                match key.split_once('/').filter(|(table, _)| !tables.contains(*table)) {
+                    Some((table, "indexes")) if serde_json::from_str::<Indexes>(value).is_ok() => stored = Some(table.to_owned()),
+                    Some((table, rest)) if rest.starts_with("rows/") && stored.take().is_some_and(|it| it == table) => {
+                        warnings.push(format!("the table {table} has rows, but the module's `deploy` does not call its `reindex`; was it renamed?"));
+                    }
+                    Some(_) | None => {}
+                }
+            }
+            Ok(())
+        })
+    }
+
+    fn rewrite(&self, rows: &[Row]) -> Result<(BTreeSet<String>, Vec<Rewritten>), Stop> {
+        let json = (self.module)(rows).ok_or(Stop::Incomplete)?.map_err(Stop::Fault)?;
+        serde_json::from_str(&json).map_err(|_| Stop::Incomplete)
+    }
+
+    fn get(&self, key: &str) -> Result<Option<String>, Stop> {
+        Ok(self.rows.get(key.as_bytes()).map_err(|_| Stop::Incomplete)?.as_deref().map(text))
+    }
+
+    fn batches(
+        &self,
+        prefix: &str,
+        mut take: impl FnMut(&[Row]) -> Result<(), Stop>,
+    ) -> Result<(), Stop> {
+        let (mut batch, mut bytes, mut count, mut result) = (Vec::new(), 0, 0, Ok(()));
+        let visited = self.rows.visit(
+            prefix.as_bytes(),
+            prefix_end(prefix.as_bytes()).as_deref(),
+            &mut |key, value| {
+                batch.push((text(key), text(value)));
+                (bytes, count) = (bytes + key.len() + value.len(), count + 1);
+                if count > KEYS_MAX {
+                    result = Err(Stop::Incomplete);
+                } else if bytes >= BATCH_BYTES {
+                    (bytes, result) = (0, take(&std::mem::take(&mut batch)));
+                }
+                if result.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            },
+        );
+        result.and(visited.map_err(|_| Stop::Incomplete)).and_then(|()| take(&batch))
+    }
+}
+
+/// The name of a field, at any depth, that has a value in `one` and none in `other`.
+fn field_only_in<'a>(one: &'a Value, other: &Value) -> Option<&'a str> {
+    match (one, other) {
+        (Value::Object(one), Value::Object(other)) => {
+            one.iter().find_map(|(name, value)| match other.get(name) {
+                Some(counterpart) => field_only_in(value, counterpart),
+                None => (!value.is_null()).then_some(name.as_str()),
+            })
+        }
+        (Value::Array(one), Value::Array(other)) => {
+            one.iter().zip(other).find_map(|(one, other)| field_only_in(one, other))
+        }
+        _ => None,
+    }
+}
+
+fn text(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).into_owned()
+}
