@@ -29,6 +29,11 @@ pub trait OwnRoutes: Send + Sync {
     ) -> Option<BoxFuture<'a, Result<EventStream, OwnResponse>>> {
         None
     }
+
+    /// Whether that stream ends by itself. A stop of the gateway lets it finish, since a cut one would look complete.
+    fn is_listing(&self, _head: &Parts) -> bool {
+        false
+    }
 }
 
 /// The body of a response with server-sent events, in parts that each end an event.

@@ -51,6 +51,7 @@ mod released;
 mod released_bank;
 mod request_window;
 mod revisions;
+mod scripts;
 mod sealed;
 mod short_commands;
 mod snapshots;

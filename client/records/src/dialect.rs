@@ -153,12 +153,12 @@ pub fn parse_separator(text: &str) -> Result<u8, String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::decode::Utf8Text;
     use super::*;
+    use conclave_config::text::Utf8Text;
 
     fn dialect(text: &str) -> Result<Dialect, RecordError> {
         let input = Box::new(std::io::Cursor::new(text.as_bytes().to_vec()));
-        super::dialect(&mut Sample::new(Utf8Text::new(input, None).unwrap()), None, true)
+        super::dialect(&mut Sample::new(<Utf8Text>::new(input, None).unwrap()), None, true)
     }
 
     fn separator(text: &str) -> char {

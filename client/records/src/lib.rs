@@ -3,7 +3,6 @@
 //! This crate is apart from the command line so that the everyday build can optimize it alone. Other programs use it
 //! through `conclave_client::cli::import::records`; any release may change the items that are not there.
 
-mod decode;
 mod dialect;
 mod etcd;
 mod guesses;
@@ -16,7 +15,7 @@ mod sample;
 mod syntax;
 
 #[doc(hidden)]
-pub use decode::{decode, parse_encoding};
+pub use conclave_config::text::parse_encoding;
 #[doc(hidden)]
 pub use dialect::parse_separator;
 pub use record::{ParsedRecord, RECORD_BYTES_MAX, Record, RecordError};

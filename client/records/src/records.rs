@@ -6,12 +6,12 @@ use encoding_rs::Encoding;
 use std::collections::HashMap;
 use std::io::Read;
 
-use super::decode::Utf8Text;
 use super::json::JsonRecords;
 use super::record::{FirstReleaseForm, ParsedRecord, Record, RecordError};
 use super::rows::Rows;
 use super::sample::Sample;
 use super::syntax::{Header, Quotes, Syntax};
+use conclave_config::text::Utf8Text;
 
 /// Keys of one file that are remembered to notice a repeated one; 24 bytes each.
 pub const KEYS_MAX: usize = 100_000_000;
@@ -116,7 +116,7 @@ pub fn open_with(
     syntax: &Syntax,
     repeats: Option<Repeats>,
 ) -> Result<Records, RecordError> {
-    let mut text = Sample::new(Utf8Text::new(Box::new(input), options.encoding)?);
+    let mut text = Sample::new(<Utf8Text>::new(Box::new(input), options.encoding)?);
     let layout = match options.layout {
         Some(layout) => layout,
         None if syntax.key_field.is_some() => layout_with_key(text.look(1)?),

@@ -2,8 +2,8 @@
 
 use std::io::{self, Read};
 
-use super::decode::Utf8Text;
 use super::record::RecordError;
+use conclave_config::text::Utf8Text;
 
 /// The most bytes that are read ahead, unless the last read brings more; lines may be of any length.
 const SAMPLE_BYTES_MAX: usize = 64 << 10;

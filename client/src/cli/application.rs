@@ -3,17 +3,29 @@
 use clap::Args;
 use conclave_client_lib::applications::{ApplicationError, Replied};
 use conclave_client_lib::client::Client;
+use conclave_client_lib::for_cli::check_idempotency_key;
 use conclave_client_lib::text::{printable, shown};
 use conclave_config::ExitCode;
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::applications::{Failure as Reason, Kind};
+use conclave_etcd::position_text;
 
 use super::common::json_input::read_json;
-use super::common::receipt_file::ReceiptTo;
+use super::common::receipt_file::{ReceiptFile, ReceiptTo};
 use super::common::sealed_for::SealedFor;
-use super::common::{Common, close};
+use super::common::{Common, close, closing};
 use super::dry_run;
-use super::output::{Failure, Format, Table, print};
+use super::output::{Failure, Format, Table, note, print};
+
+/// Arguments of `call`.
+#[derive(Debug, Args)]
+pub(super) struct Call {
+    /// Runs the call only once for this key, and prints the first result again for 24 hours
+    #[arg(long, value_name = "KEY")]
+    idempotency_key: Option<String>,
+    #[command(flatten)]
+    invoke: Invoke,
+}
 
 /// Arguments of `call` and `query`.
 #[derive(Debug, Args)]
@@ -34,8 +46,21 @@ pub(super) struct Invoke {
     receipt: ReceiptTo,
 }
 
+impl Call {
+    pub(super) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
+        let key = self.idempotency_key.as_deref();
+        key.map(check_idempotency_key).transpose()?;
+        self.invoke.run(Kind::Call, key, common).await
+    }
+}
+
 impl Invoke {
-    pub(super) async fn run(self, kind: Kind, common: &Common) -> Result<ExitCode, Failure> {
+    pub(super) async fn run(
+        self,
+        kind: Kind,
+        key: Option<&str>,
+        common: &Common,
+    ) -> Result<ExitCode, Failure> {
         let json = read_json("input", self.json).await?;
         let client =
             if self.dry_run { common.connect() } else { common.connect_for(&self.receipt) };
@@ -49,51 +74,87 @@ impl Invoke {
             return dry_run::run(&client, &self.name, kind, &json, common).await;
         }
         let mut receipt = self.receipt.open(client.genesis()).await?;
-        let result = match kind {
-            Kind::Call => {
-                common.writes();
-                receipt.beside(&client, client.call_json(&self.name, &json)).await
-            }
-            Kind::Query => receipt.beside(&client, client.query_json(&self.name, &json)).await,
-        };
-        let explained = match &result {
-            Err(ApplicationError::Refused(it)) if it.reply.is_of_application() => {
-                Some(client.refusal_in_words(&it.reply, kind, &self.name, &json).await)
-            }
-            _ => None,
-        };
-        close(&client).await;
-        let replied = match result {
-            Ok(replied) => replied,
-            Err(error) => {
-                if let ApplicationError::Refused(refused) = &error {
-                    common.wrote_nothing();
-                    receipt.write_text(refused.receipt()).await?;
-                }
-                return Err(explained
-                    .map_or_else(|| error.into(), |words| Failure::new(ExitCode::Refused, words)));
-            }
-        };
         if kind == Kind::Call {
-            common.written(replied.height.0);
+            common.writes();
         }
-        let printed = !receipt.takes_stdout();
-        receipt.write_text(replied.receipt()).await?;
-        // The reply is printed as it came, since parsing it would round numbers of more than 64 bits.
-        let Replied { reply, height, .. } = replied;
-        match common.format(Format::Simple) {
-            _ if !printed => {}
-            Format::Simple => print(format!("{reply}\n").as_bytes())?,
-            Format::Table => {
-                let mut table = Table::new(&["reply", "height"]);
-                table.row([reply, height.to_string()]);
-                table.print()?;
+        let sent = async {
+            match (kind, key) {
+                (Kind::Call, Some(key)) => client.call_json_once(&self.name, key, &json).await,
+                (Kind::Call, None) => client.call_json(&self.name, &json).await,
+                (Kind::Query, _) => client.query_json(&self.name, &json).await,
             }
-            Format::Json => {
-                print(format!("{{\"height\":{height},\"reply\":{reply}}}\n").as_bytes())?
+        };
+        let (result, printed) = (receipt.beside(&client, sent).await, !receipt.takes_stdout());
+        let replied = closing(&client, async {
+            let refused = match result {
+                Ok(replied) => {
+                    if kind == Kind::Call {
+                        common.written(replied.height.0);
+                    }
+                    return write_receipt(receipt, &client, &replied).await.map(|()| replied);
+                }
+                Err(ApplicationError::Refused(refused)) => refused,
+                Err(error) => return Err(error.into()),
+            };
+            if let Reason::Repeated(first) = refused.reply {
+                common.written(first.height.0);
+                let message = "the result of that first call with this key cannot be fetched; it may have been a refusal";
+                return Err(Failure::new(ExitCode::Error, message));
             }
+            common.wrote_nothing();
+            write_receipt(receipt, &client, &refused).await?;
+            if !refused.reply.is_of_application() {
+                return Err(ApplicationError::Refused(refused).into());
+            }
+            Err(Failure::new(
+                ExitCode::Refused,
+                client.refusal_in_words(&refused.reply, kind, &self.name, &json).await,
+            ))
+        });
+        let replied = replied.await?;
+        if printed {
+            print_reply(&replied, common.format(Format::Simple))?;
         }
         Ok(ExitCode::Ok)
+    }
+}
+
+async fn write_receipt<T>(
+    mut file: ReceiptFile,
+    client: &Client,
+    replied: &Replied<T>,
+) -> Result<(), Failure> {
+    let text = match replied.position().filter(|_| replied.is_repeated()) {
+        Some(first) => {
+            note(&format!(
+                "this key was used at {}; the call has not run again",
+                position_text(first)
+            ));
+            file.of_earlier(client, first).await?
+        }
+        None => replied.receipt(),
+    };
+    file.write_text(text).await
+}
+
+/// The reply is printed as it came, since parsing it would round numbers of more than 64 bits.
+fn print_reply(replied: &Replied<String>, format: Format) -> Result<(), Failure> {
+    let Replied { reply, height, .. } = replied;
+    match format {
+        Format::Simple => print(format!("{reply}\n").as_bytes()),
+        Format::Table => {
+            let mut table = Table::new(&["reply", "height"]);
+            table.row([reply.clone(), height.to_string()]);
+            table.print()
+        }
+        Format::Json => {
+            let (position, repeated) =
+                (serde_json::json!(replied.position().map(position_text)), replied.is_repeated());
+            let json = format!(
+                r#"{{"height":{height},"position":{position},"repeated":{repeated},"reply":{reply}}}"#
+            );
+            print((json + "\n").as_bytes())
+        }
     }
 }
 

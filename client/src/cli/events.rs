@@ -3,10 +3,10 @@
 use clap::Args;
 use conclave_client_lib::EventError;
 use conclave_client_lib::client::Client;
-use conclave_client_lib::events::EventId;
+use conclave_client_lib::events::{EventId, Gap};
 use conclave_config::ExitCode;
 
-use super::common::{Common, closing, print_aside};
+use super::common::{Common, closing, print_aside, while_read};
 use super::output::Failure;
 
 /// Arguments of `events`.
@@ -40,12 +40,12 @@ impl Events {
 
     async fn print(&self, client: &Client) -> Result<(), Failure> {
         let after = start(client, &self.name, self.after, self.last).await?;
-        let mut events = client.events(&self.name, after).await?;
+        let mut events = open(client, &self.name, after, self.last).await?;
         loop {
             let next = if self.no_follow {
                 events.next_stored().await?
             } else {
-                Some(events.next().await?)
+                while_read(events.next()).await.transpose()?
             };
             let Some(event) = next else { return Ok(()) };
             if !print_aside((event.to_json() + "\n").into_bytes()).await? {
@@ -64,6 +64,19 @@ pub(super) async fn start(
 ) -> Result<Option<EventId>, EventError> {
     let (None, Some(count)) = (after, last) else { return Ok(after) };
     client.id_before_last(name, count.into()).await.map(Some)
+}
+
+/// Begins a stream. One that wants only the `last` events does not miss those that stayed in an earlier cluster.
+pub(super) async fn open(
+    client: &Client,
+    name: &str,
+    after: Option<EventId>,
+    last: Option<u32>,
+) -> Result<conclave_client_lib::Events, EventError> {
+    match client.events(name, after).await {
+        Err(EventError::Gap(Gap::Recovered)) if last.is_some() => client.events(name, None).await,
+        opened => opened,
+    }
 }
 
 impl From<EventError> for Failure {

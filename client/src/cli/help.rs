@@ -83,6 +83,20 @@ mod tests {
     }
 
     #[test]
+    fn a_command_lists_its_own_options_before_the_global_ones() {
+        let help = with_groups(Arguments::command())
+            .try_get_matches_from(["conclave", "get", "-h"])
+            .unwrap_err()
+            .to_string();
+        let (own, global) = help.split_once("Global options:").unwrap();
+        assert!(
+            own.contains("--receipt-version")
+                && !own.contains("--home")
+                && global.contains("--home")
+        );
+    }
+
+    #[test]
     fn the_help_has_commands_under_their_headings_and_then_the_options() {
         let help = with_groups(Arguments::command()).render_help().to_string();
         let mut rest = help.as_str();

@@ -50,7 +50,7 @@ use std::ffi::OsString;
 use std::io::Write as _;
 
 use common::Common;
-use output::Failure;
+use output::{Failure, Format};
 
 /// Reads and writes a Conclave ledger. Where replicas may lie, it prints a key or a result only once f+1 of them say the same.
 #[derive(Debug, Parser)]
@@ -79,14 +79,14 @@ enum Command {
     #[command(visible_alias = "compaction")]
     Compact(keys::compact::Compact),
     /// Calls an application, which may change its rows
-    Call(application::Invoke),
+    Call(application::Call),
     /// Queries an application, which only reads its rows
     Query(application::Invoke),
     /// Prints the events of an application, and follows it
     Events(events::Events),
     /// Lists the applications with their versions and prefixes
     Applications(deployments::List),
-    /// Makes and builds the project of an application
+    /// Makes, tries and builds the project of an application
     Application(project::Project),
     /// Grants, renews, revokes and inspects leases, with which keys expire
     Lease(coordination::lease::LeaseCommand),
@@ -165,7 +165,18 @@ enum Command {
 /// process if the command that they run fails, with that command's exit code. Call [`enable_watchdog`] first, or that
 /// command survives if the calling process is killed.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
-    run_parsed(parse(arguments.into_iter().collect()), dispatch)
+    let mut json = None;
+    let code =
+        run_parsed(parse(arguments.into_iter().collect()), |Arguments { common, command }| {
+            let wants_json = common.format(Format::Simple) == Format::Json;
+            dispatch(command, &common)
+                .inspect_err(|it| json = wants_json.then(|| common.failure_json(it)))
+        });
+    // Standard output stays as it is, since scripts take any JSON there for the result.
+    if let Some(json) = json {
+        output::note(&json.to_string());
+    }
+    code
 }
 
 /// Runs `command` if its arguments could be parsed, reports any error, and computes the exit code.
@@ -221,17 +232,16 @@ pub fn program() -> clap::Command {
     help::with_groups(Arguments::command())
 }
 
-fn dispatch(arguments: Arguments) -> Result<ExitCode, Failure> {
-    let common = &arguments.common;
-    match arguments.command {
+fn dispatch(command: Command, common: &Common) -> Result<ExitCode, Failure> {
+    match command {
         Command::Put(command) => common.block_on(command.run(common)),
         Command::Get(command) => common.block_on(command.run(common)),
         Command::Delete(command) => common.block_on(command.run(common)),
         Command::Txn(command) => common.block_on(command.run(common)),
         Command::Cas(command) => common.block_on(command.run(common)),
         Command::Compact(command) => common.block_on(command.run(common)),
-        Command::Call(command) => common.block_on(command.run(Kind::Call, common)),
-        Command::Query(command) => common.block_on(command.run(Kind::Query, common)),
+        Command::Call(command) => common.block_on(command.run(common)),
+        Command::Query(command) => common.block_on(command.run(Kind::Query, None, common)),
         Command::Events(command) => command.run(common),
         Command::Applications(command) => common.block_on(command.run(common)),
         Command::Application(command) => command.run(common),
@@ -310,6 +320,9 @@ mod tests {
             "conclave receipt verify",
             "conclave call bank",
             "conclave call bank 1 --dry-run --receipt r",
+            "conclave query bank 1 --idempotency-key k",
+            "conclave get k --prefix --out f",
+            "conclave sealed key --out -",
             "conclave events bank --after 7",
             "conclave propose deploy bank one",
             "conclave bench --call bank",

@@ -17,8 +17,7 @@ pub fn switch_on(home: &Path) -> Result<bool, ConfigError> {
     }
     let is_setting =
         |line: &&str| line.trim_start().trim_start_matches(['"', '\'']).starts_with("independent");
-    let others =
-        text.trim_start_matches('\u{feff}').split_inclusive('\n').filter(|it| !is_setting(it));
+    let others = text.split_inclusive('\n').filter(|it| !is_setting(it));
     // In TOML, a setting at the end of the file would belong to the last table.
     let text = format!("independent = true\n{}", String::from_iter(others));
     NodeSettings::parse(&path, &text)?;

@@ -71,7 +71,7 @@ impl MembersFile {
             line: None,
             message: format!("{problem}; a member makes one with `conclave members --save FILE`"),
         };
-        let text: Text = serde_json::from_str(document::read(path)?.trim_start_matches('\u{feff}'))
+        let text: Text = serde_json::from_str(&document::read(path)?)
             .map_err(|error| invalid(format!("this is not a members file ({error})")))?;
         if text.format != FORMAT {
             let format = text.format;
@@ -141,10 +141,15 @@ impl MembersFile {
     /// # Errors
     /// When it cannot be written.
     pub fn save(&self, path: impl AsRef<Path>, cluster: Digest) -> Result<(), ConfigError> {
+        replace_file(path.as_ref(), &self.to_text(cluster))
+    }
+
+    /// The text of the file.
+    #[must_use]
+    pub fn to_text(&self, cluster: Digest) -> String {
         let (links, learners) = (self.links.clone(), self.learners.clone());
-        let text = serde_json::to_string(&Text { format: FORMAT, cluster, links, learners })
-            .expect("the fields have no maps, and so have a JSON form");
-        replace_file(path.as_ref(), &format!("{text}\n"))
+        let text = serde_json::to_string(&Text { format: FORMAT, cluster, links, learners });
+        text.expect("the fields have no maps, and so have a JSON form") + "\n"
     }
 
     /// Makes this the file of a home, unless the home knows of a change that this lacks. Returns whether the home has

@@ -45,7 +45,7 @@ pub fn load(directory: &Path) -> Result<Vec<PublicKey>, ConfigError> {
         message: format!("{problem}; `conclave-node independent` writes this file"),
     };
     let mut keys = Vec::new();
-    for (line, number) in document::read(&path)?.trim_start_matches('\u{feff}').lines().zip(1..) {
+    for (line, number) in document::read(&path)?.lines().zip(1..) {
         let text = line.split('#').next().unwrap_or_default().trim();
         if !text.is_empty() {
             let problem =

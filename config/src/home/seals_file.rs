@@ -64,7 +64,7 @@ impl SealsFile {
             }
             Err(source) => return Err(ConfigError::Read { path, source }),
         };
-        let json = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes);
+        let json = &crate::text::decode(&bytes).map_or(bytes, String::into_bytes);
         match serde_json::from_slice::<Self>(json) {
             Ok(file) if file.cluster == cluster => Ok(file),
             Ok(_) => Ok(empty),

@@ -7,6 +7,7 @@
 use crate::error::ConfigError;
 use crate::parse::nearest::nearest;
 use crate::program::terminal::in_quotes;
+use crate::text::{self, NotText};
 use std::fs::File;
 use std::io::{ErrorKind, Read as _};
 use std::ops::RangeInclusive;
@@ -30,14 +31,10 @@ pub(crate) fn read(path: &Path) -> Result<String, ConfigError> {
             "larger than {FILE_BYTES_MAX} bytes; this is not a configuration file"
         )));
     }
-    if bytes.starts_with(b"\xff\xfe") || bytes.starts_with(b"\xfe\xff") {
-        return Err(invalid("this is UTF-16 text; save the file as UTF-8".to_owned()));
-    }
-    String::from_utf8(bytes).map_err(|error| {
-        let before = &error.as_bytes()[..error.utf8_error().valid_up_to()];
-        let line = 1 + before.iter().filter(|byte| **byte == b'\n').count();
-        let message = "this line is not UTF-8 text; save the file as UTF-8".to_owned();
-        ConfigError::Invalid { path: path.to_path_buf(), line: Some(line), message }
+    text::decode(&bytes).map_err(|NotText { line, reason }| ConfigError::Invalid {
+        path: path.to_path_buf(),
+        line: Some(line as usize),
+        message: reason,
     })
 }
 

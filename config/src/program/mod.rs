@@ -6,4 +6,5 @@ pub(crate) mod date;
 pub(crate) mod exit_code;
 pub mod output;
 pub(crate) mod shell;
+pub mod streams;
 pub mod terminal;

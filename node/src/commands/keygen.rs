@@ -2,6 +2,7 @@
 
 use super::CommandError;
 use conclave_config::client_key;
+use conclave_config::program::streams::on_disk;
 use conclave_crypto::{PublicKey, SecretKey};
 use std::io::Write as _;
 use std::path::PathBuf;
@@ -10,7 +11,7 @@ use std::path::PathBuf;
 #[derive(Clone, Debug, clap::Args)]
 pub struct KeygenArgs {
     /// The file to make; never overwritten.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", value_parser = on_disk())]
     out: PathBuf,
 }
 

@@ -23,9 +23,11 @@ pub mod testnet;
 pub mod transfer_leadership;
 
 use crate::journal::{Journal, JournalError, Layout};
+use crate::new_file::NewFile;
 use crate::storage::{Kind, OpenError, SharedResources};
 use conclave_config::genesis::warnings::warnings;
 use conclave_config::home::NewReplica;
+use conclave_config::program::streams::{Destination, open_input};
 use conclave_config::{ConfigError, ExitCode, key_exit_code};
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::quorum::Faults;
@@ -34,7 +36,7 @@ use conclave_crypto::KeyError;
 use std::fs::File;
 use std::io::{self, ErrorKind, IsTerminal as _, Write as _};
 use std::os::fd::AsFd as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// Why a command failed, with the exit code of its process.
 #[derive(Debug, thiserror::Error)]
@@ -94,12 +96,13 @@ pub fn tell(line: &str) {
     );
 }
 
-/// Opens a file, or standard input for `-`.
-fn open_input(path: &Path) -> io::Result<File> {
-    if path == Path::new("-") {
-        return io::stdin().as_fd().try_clone_to_owned().map(File::from);
+/// Begins a new file that spares the disks of these directories, or takes standard output.
+fn create_output(path: &Path, spared: &[PathBuf]) -> Result<Destination<NewFile>, CommandError> {
+    let opened = Destination::open(path, |path| NewFile::create(path, spared));
+    match opened.map_err(|error| unwritable(path, &error))? {
+        Destination::Stdout => binary_output().map(|_| Destination::Stdout),
+        file @ Destination::File(_) => Ok(file),
     }
-    File::open(path)
 }
 
 /// Standard output, for bytes that are not text.

@@ -1,6 +1,7 @@
 //! `conclave-node testnet`: a whole cluster in one directory.
 
 use super::{CommandError, cluster_version, create_journal, warn_of};
+use conclave_config::program::streams::on_disk;
 use conclave_config::testnet::volumes::{self, Founded};
 use conclave_config::testnet::{TestnetOptions, testnet_with};
 use conclave_config::{Address, AddressError, Algorithm, shell_word};
@@ -43,7 +44,7 @@ pub struct TestnetArgs {
     #[arg(long, default_value_t = ClusterVersion::NEWEST, value_name = "N", value_parser = cluster_version)]
     cluster_version: ClusterVersion,
     /// The directory to make; absent or empty.
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", value_parser = on_disk())]
     out: PathBuf,
     /// Keep keys, data and clients in separate directories, for the volumes of containers; changes nothing if they hold a cluster.
     #[arg(long)]

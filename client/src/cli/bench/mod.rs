@@ -19,6 +19,7 @@ use clap::Args;
 use conclave_client_lib::client::Client;
 use conclave_client_lib::text::parse_duration;
 use conclave_config::ExitCode;
+use conclave_config::program::streams::on_disk;
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::common::message::REQUEST_WINDOW;
 use std::path::PathBuf;
@@ -95,7 +96,7 @@ pub(super) struct Bench {
     #[arg(long, num_args = 2, value_names = ["NAME", "JSON"], action = clap::ArgAction::Set, conflicts_with_all = ["reads", "history", "compare", "ops_per_transaction", "size", "order"])]
     call: Vec<String>,
     /// Mixed operations on shared keys, recorded as JSON lines
-    #[arg(long, value_name = "FILE", conflicts_with = "ops_per_transaction")]
+    #[arg(long, value_name = "FILE", conflicts_with = "ops_per_transaction", value_parser = on_disk())]
     history: Option<PathBuf>,
     /// With --history, how many keys the clients share
     #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..), requires = "history", value_name = "N")]
@@ -110,7 +111,7 @@ pub(super) struct Bench {
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u32).range(1..=100), requires = "compare", value_name = "N")]
     rounds: u32,
     /// With --compare, also measures 1 to 256 clients and the cost of a decision, and writes the raw figures and a page with plots here
-    #[arg(long, requires = "compare", value_name = "DIR")]
+    #[arg(long, requires = "compare", value_name = "DIR", value_parser = on_disk())]
     out: Option<PathBuf>,
 }
 

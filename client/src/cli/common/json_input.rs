@@ -2,19 +2,14 @@
 
 use serde::de::IgnoredAny;
 
-use super::read_stdin;
+use super::{read_stdin, text_of};
 use crate::cli::output::Failure;
 
 /// The JSON of an argument, or of standard input if that is `-`.
 pub(crate) async fn read_json(what: &'static str, argument: String) -> Result<String, Failure> {
-    let json = if argument == "-" {
-        String::from_utf8(read_stdin(what).await?)
-            .map_err(|_| Failure::invalid(format!("the {what} is not UTF-8")))?
-    } else {
-        argument
-    };
-    let json = json.trim_start_matches('\u{feff}');
-    check_json(what, json)?;
+    let bytes = if argument == "-" { read_stdin(what).await? } else { argument.into_bytes() };
+    let json = text_of(what, &bytes)?;
+    check_json(what, &json)?;
     Ok(json.trim().to_owned())
 }
 

@@ -2,13 +2,17 @@
 
 pub(crate) mod call_text;
 pub(crate) mod disclosing;
+mod failure_kind;
 pub(crate) mod json_input;
 pub(crate) mod listening;
 pub(crate) mod observer;
 pub(crate) mod receipt_file;
 pub(crate) mod sealed_for;
 pub(crate) mod sealed_values;
+mod streams;
 pub(crate) mod typed;
+
+pub(crate) use streams::{print_aside, read_file, read_stdin, text_of, while_read, write_out};
 
 use clap::Args;
 use conclave_client_lib::client::Client;
@@ -22,33 +26,31 @@ use conclave_consensus::execution::kv::KeyValue;
 use conclave_crypto::SecretKey;
 use serde_json::{Map, Value};
 use std::future::Future;
-use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::time::Duration;
 
 use super::common::receipt_file::ReceiptTo;
-use super::output::{Failure, Format, print_page, warn};
-
-/// The most bytes that a command reads from a file or from standard input: more than any cluster accepts in one
-/// request.
-const INPUT_BYTES_MAX: u64 = 8 << 20;
+use super::output::{Failure, Format, warn};
 
 /// The longest wait for the replicas' status. A replica that is up answers within milliseconds.
 pub(crate) const STATUS_TIMEOUT: Duration = Duration::from_millis(1500);
+
+/// The heading that puts these flags below a command's own.
+const GLOBAL: &str = "Global options";
 
 /// Flags of every command.
 #[derive(Debug, Default, Args)]
 pub(super) struct Common {
     /// The client's directory, with client.toml and key [default: the current directory, if it is one]
-    #[arg(long, env = "CONCLAVE_HOME", global = true, value_name = "DIR")]
+    #[arg(long, env = "CONCLAVE_HOME", global = true, help_heading = GLOBAL, value_name = "DIR")]
     home: Option<PathBuf>,
     /// How long to wait for a reply: 500ms, 10s, 2m [default: client.toml's timeout_ms, or 10s; 1.5s for status, doctor
     /// and evidence list]
-    #[arg(long, env = "CONCLAVE_TIMEOUT", global = true, value_parser = parse_timeout, value_name = "DURATION")]
+    #[arg(long, env = "CONCLAVE_TIMEOUT", global = true, help_heading = GLOBAL, value_parser = parse_timeout, value_name = "DURATION")]
     timeout: Option<Duration>,
     /// The output format
-    #[arg(short = 'w', long = "write-out", global = true, value_name = "FORMAT")]
+    #[arg(short = 'w', long = "write-out", global = true, help_heading = GLOBAL, value_name = "FORMAT")]
     write_out: Option<Format>,
     /// Whether the arguments contain a `--`. If they do, no value is taken for a mistyped option.
     #[arg(skip)]
@@ -165,9 +167,7 @@ impl Common {
 
     /// Makes the message that reports an interrupt say that the outcome of the write is unknown.
     pub(super) fn writes(&self) {
-        self.if_interrupted(
-            "the outcome is unknown: the request may have taken effect or may still",
-        );
+        self.if_interrupted(failure_kind::UNKNOWN);
     }
 
     /// Notes that the command's write is final. If the command fails after that, for example because it cannot print the
@@ -271,11 +271,6 @@ pub(super) async fn run_blocking<T: Send + 'static>(
     done.map_err(|error| Failure::new(ExitCode::Error, format!("a thread failed: {error}")))?
 }
 
-/// As [`print_page`], on a thread of its own, because the reader of a pipe may pause for long.
-pub(super) async fn print_aside(text: Vec<u8>) -> Result<bool, Failure> {
-    run_blocking(move || print_page(&text)).await
-}
-
 /// Awaits `answer` and closes the client, even after an error, so that the replicas need not wait for their idle
 /// timeout.
 pub(super) async fn closing<T, E: Into<Failure>>(
@@ -305,32 +300,6 @@ pub(super) async fn close(client: &Client) {
     if let Some(went_back) = client.ledger_went_back() {
         warn(&went_back.to_string());
     }
-}
-
-/// Reads all of standard input; more than [`INPUT_BYTES_MAX`] is an error.
-pub(super) async fn read_stdin(what: &'static str) -> Result<Vec<u8>, Failure> {
-    run_blocking(move || read_all(std::io::stdin(), what, "standard input")).await
-}
-
-/// Reads all of a file; more than [`INPUT_BYTES_MAX`] is an error.
-pub(super) async fn read_file(what: &'static str, path: PathBuf) -> Result<Vec<u8>, Failure> {
-    run_blocking(move || {
-        let file = std::fs::File::open(&path);
-        let file = file.map_err(|error| Failure::file("read", &path, &error))?;
-        read_all(file, what, &path.display().to_string())
-    })
-    .await
-}
-
-fn read_all(input: impl std::io::Read, what: &str, from: &str) -> Result<Vec<u8>, Failure> {
-    let mut bytes = Vec::new();
-    input.take(INPUT_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(|error| {
-        Failure::new(ExitCode::Io, format!("cannot read the {what} from {from}: {error}"))
-    })?;
-    if bytes.len() as u64 > INPUT_BYTES_MAX {
-        return Err(Failure::invalid(format!("the {what} in {from} has more than 8 MiB")));
-    }
-    Ok(bytes)
 }
 
 /// An entry as `get -w json` shows it.

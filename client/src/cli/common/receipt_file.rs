@@ -5,8 +5,10 @@ use conclave_client_lib::browse::{Browser, ReceiptVersion};
 use conclave_client_lib::client::{Client, Committed};
 use conclave_client_lib::for_cli::BEFORE_VERSION_3;
 use conclave_config::ExitCode;
+use conclave_config::program::streams::Destination;
 use conclave_consensus::clients::receipt::{AnyReceipt, CertifiedReceipt, Receipt};
 use conclave_consensus::common::membership::Genesis;
+use conclave_consensus::execution::sessions::RequestPosition;
 use conclave_consensus::execution::state_proof::ProvenState;
 use std::fs::File;
 use std::io::{ErrorKind, Write as _};
@@ -23,10 +25,6 @@ const ROW_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Why a receipt lacks the row after that wait.
 const NO_CHECKPOINT: &str = "no stable checkpoint of the present voters lists this client yet; for a write, run `conclave receipt get` later";
-
-/// Names of standard output. It is not opened a second time: if it is redirected to a file, a second handle would write
-/// from the start of that file.
-pub(crate) const STDOUT: [&str; 4] = ["-", "/dev/stdout", "/dev/fd/1", "/proc/self/fd/1"];
 
 /// Where a proof goes.
 #[derive(Debug, Args)]
@@ -80,15 +78,10 @@ impl ReceiptTo {
 /// The destination of the receipt, ready to be written.
 #[derive(Default)]
 pub(crate) struct ReceiptFile {
-    destination: Option<Destination>,
+    destination: Option<Destination<Opened>>,
     version: ReceiptVersion,
     /// The state with the client's row or the reason why there is none, if the receipt needs that row.
     row: Option<(Client, Result<ProvenState, String>)>,
-}
-
-enum Destination {
-    Stdout,
-    File(Opened),
 }
 
 struct Opened {
@@ -100,11 +93,8 @@ struct Opened {
 
 impl ReceiptFile {
     pub(crate) async fn open(path: PathBuf) -> Result<Self, Failure> {
-        let destination = if STDOUT.iter().any(|name| path.as_os_str() == *name) {
-            Destination::Stdout
-        } else {
-            Destination::File(run_blocking(|| Opened::new(path)).await?)
-        };
+        let destination =
+            run_blocking(move || Destination::open(&path, |it| Opened::new(it.into()))).await?;
         Ok(Self { destination: Some(destination), ..Self::default() })
     }
 
@@ -142,6 +132,20 @@ impl ReceiptFile {
         };
         self.row = Some((client.clone(), row.unwrap_or_else(|_| Err(NO_CHECKPOINT.to_owned()))));
         answer
+    }
+
+    /// Fetches the receipt of an earlier request in place of this command's, if one was asked for.
+    pub(crate) async fn of_earlier(
+        &mut self,
+        client: &Client,
+        position: RequestPosition,
+    ) -> Result<Option<Vec<u8>>, Failure> {
+        if self.destination.is_none() {
+            return Ok(None);
+        }
+        self.row = None;
+        let fetched = Browser::open(client).await?.fetch_receipt(position, self.version).await?;
+        Ok(Some(self.version.text(&fetched.receipt, client).into_bytes()))
     }
 
     /// Whether standard output belongs to the receipt.

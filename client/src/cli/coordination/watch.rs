@@ -17,7 +17,7 @@ use std::sync::Arc;
 use super::job::{Interrupts, Job, Options};
 use crate::cli::common::sealed_values::{self, visible};
 use crate::cli::common::typed::Typed;
-use crate::cli::common::{Common, closing, print_aside, runtime};
+use crate::cli::common::{Common, closing, print_aside, runtime, while_read};
 use crate::cli::output::{Failure, Format, json_line};
 
 /// The longest value of an environment variable, bytes. Linux starts no program with one of 128 KiB.
@@ -124,7 +124,8 @@ impl Watch {
         watcher: &mut Watcher,
         format: Format,
     ) -> Result<Option<Vec<Arc<Event>>>, Failure> {
-        match watcher.next().await {
+        let Some(next) = while_read(watcher.next()).await else { return Ok(None) };
+        match next {
             Ok(Changes { revision, events }) => {
                 Ok(print_aside(self.text(client, revision, &events, format))
                     .await?

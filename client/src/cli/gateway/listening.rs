@@ -149,7 +149,10 @@ impl Listening {
 /// With a byte order mark or indented lines, a certificate of the file would be skipped in silence.
 async fn read_pem(what: &'static str, path: PathBuf) -> Result<Vec<u8>, Failure> {
     let bytes = read_file(what, path).await?;
-    Ok(bare_lines(&String::from_utf8_lossy(&bytes)).into_bytes())
+    // The text around the certificates may be in any code page.
+    let text = conclave_config::text::decode(&bytes)
+        .unwrap_or_else(|_| String::from_utf8_lossy(&bytes).into_owned());
+    Ok(bare_lines(&text).into_bytes())
 }
 
 async fn bind_port(address: SocketAddr, tls: Option<Tls>) -> Result<Server, Failure> {

@@ -145,7 +145,7 @@ pub(super) fn denied(denial: &Denial) -> Failure {
 }
 
 /// The failure for a reply of another kind than the operation has.
-pub(super) fn unexpected() -> Failure {
+pub(in crate::cli) fn unexpected() -> Failure {
     ClientError::unreadable("it does not fit the request").into()
 }
 

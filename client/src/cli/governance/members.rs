@@ -5,6 +5,7 @@ use conclave_client_lib::client::Client;
 use conclave_config::home::client_config::ClientConfig;
 use conclave_config::home::members_file::MembersFile;
 use conclave_config::home::node_config::{self, NodeConfig};
+use conclave_config::program::streams::Destination;
 use conclave_config::{ExitCode, genesis};
 use conclave_consensus::common::membership::Member;
 use conclave_consensus::common::roster::Stage;
@@ -26,7 +27,7 @@ pub(crate) struct Members {
     /// Asks the cluster for its present voters, learners and observers
     #[arg(long)]
     current: bool,
-    /// Writes the present members to a file, for a replica that joins or a home that is locked out
+    /// Writes the present members to a file, for a replica that joins or a home that is locked out; - is standard output
     #[arg(long, value_name = "FILE")]
     save: Option<PathBuf>,
     /// Checks a members file against the genesis and puts it into the home, which may be a node's
@@ -60,10 +61,12 @@ impl Members {
         let (file, state) = closing(&client, read(&client)).await?;
         let voters = file.voters(client.genesis());
         match self.save {
-            Some(path) => {
-                file.save(&path, client.cluster())?;
-                print_summary("saved", &file, voters, common)
-            }
+            Some(path) => match Destination::open(&path, |it| file.save(it, client.cluster()))? {
+                Destination::Stdout => {
+                    print(file.to_text(client.cluster()).as_bytes()).map(|()| ExitCode::Ok)
+                }
+                Destination::File(()) => print_summary("saved", &file, voters, common),
+            },
             None => print_current(&file, voters, &state, common),
         }
     }

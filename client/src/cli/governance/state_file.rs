@@ -3,6 +3,7 @@
 
 use conclave_client_lib::text::from_base64;
 use conclave_config::saved_seal::SavedSeal;
+use conclave_config::text::Utf8Text;
 use conclave_consensus::execution::governance::seals::SEALS_MAX;
 use conclave_consensus::execution::governance::takeover::TAKEOVERS_SEARCHED;
 use conclave_consensus::execution::governance::{Motion, RecoveryPart};
@@ -67,7 +68,7 @@ impl StateDigests {
 /// A state file that is being read.
 pub(super) struct StateFile {
     path: PathBuf,
-    input: BufReader<File>,
+    input: BufReader<Utf8Text<File>>,
     lines: u64,
     /// The row that did not fit the last part.
     carried: Option<Row>,
@@ -92,7 +93,9 @@ impl StateFile {
         if !path.metadata().map_err(unreadable)?.is_file() {
             return Err(Failure::invalid(format!("{} is not a regular file", path.display())));
         }
-        let input = BufReader::new(File::open(path).map_err(unreadable)?);
+        let input = BufReader::new(
+            File::open(path).and_then(|it| Utf8Text::new(it, None)).map_err(unreadable)?,
+        );
         Ok(Self { path: path.to_owned(), input, lines: 0, carried: None, seals: Vec::new() })
     }
 
@@ -130,6 +133,7 @@ impl StateFile {
         }
         let why = loop {
             let Some(line) = self.next_line()? else { return Ok(None) };
+            // Files that were joined have a byte-order mark at the start of each part.
             let line = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&line);
             match parse(line) {
                 Some((key, value)) if key.len() + value.len() <= ROW_BYTES_MAX => {

@@ -7,6 +7,7 @@ use conclave_client_lib::script::range_end;
 use conclave_client_lib::sealing::Protection;
 use conclave_client_lib::text::one_line;
 use conclave_config::ExitCode;
+use conclave_config::program::streams::is_standard_output;
 use conclave_consensus::clients::frames::page_wire::PageQuery;
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::common::membership::Genesis;
@@ -26,7 +27,7 @@ use crate::cli::common::observer::connect_to_observer;
 use crate::cli::common::receipt_file::{ReceiptFile, ReceiptTo};
 use crate::cli::common::typed::Typed;
 use crate::cli::common::{
-    Common, ENTRY_HEADER, closing, entry_row, found_json, print_aside, require_proofs,
+    Common, ENTRY_HEADER, closing, entry_row, found_json, print_aside, require_proofs, write_out,
 };
 use crate::cli::output::{Failure, Format, Table, json_line, warn};
 
@@ -34,7 +35,7 @@ use crate::cli::output::{Failure, Format, Table, json_line, warn};
 #[derive(Debug, Args)]
 #[command(after_help = "\
 In simple form a key and its value take a line each: line breaks in them are shown as \\n. A single
-value is printed as it is with --print-value-only, and exactly with -w json. On a terminal, control
+value is printed with a line feed by --print-value-only, and exactly by --out. On a terminal, control
 characters are shown as escapes such as \\u001b.")]
 pub(crate) struct Get {
     /// The key
@@ -70,6 +71,10 @@ pub(crate) struct Get {
     /// Prints values without their keys, in simple form
     #[arg(long)]
     print_value_only: bool,
+    /// Writes the exact bytes of the value to a file, and implies --require; - is standard output
+    #[arg(long, value_name = "FILE")]
+    #[arg(conflicts_with_all = ["end", "prefix", "from_key", "keys_only", "count_only", "print_value_only"])]
+    out: Option<PathBuf>,
     /// Exits with 1 if there is no such key
     #[arg(long)]
     require: bool,
@@ -207,7 +212,7 @@ impl Get {
                 self.print_key(format, receipt, &key, part).await?
             }
         };
-        if self.require && count == 0 {
+        if (self.require || self.out.is_some()) && count == 0 {
             let key = String::from_utf8_lossy(&key).into_owned();
             let message =
                 format!("there is no key {}", conclave_client_lib::text::shown(&key, 100));
@@ -290,7 +295,18 @@ impl Get {
         Part { keys, count, mut origin }: Part,
     ) -> Result<usize, Failure> {
         let printed = !receipt.takes_stdout();
+        if !printed && self.out.as_deref().is_some_and(is_standard_output) {
+            return Err(Failure::invalid(
+                "the value and its proof cannot both go to standard output",
+            ));
+        }
         receipt.write_text(origin.receipt.take()).await?;
+        if let Some(path) = &self.out {
+            for found in keys {
+                write_out(path, found.entry.value).await?;
+            }
+            return Ok(count);
+        }
         let read = Read { count, heights: origin.height..=origin.height, last: origin };
         let text = match format {
             _ if !printed => Vec::new(),

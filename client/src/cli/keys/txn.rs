@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 
 use crate::cli::common::receipt_file::ReceiptTo;
 use crate::cli::common::sealed_for::SealedFor;
-use crate::cli::common::{Common, entry_json, found_json, print_aside, read_stdin};
+use crate::cli::common::{Common, entry_json, found_json, print_aside, read_stdin, text_of};
 use crate::cli::common::{call_text, sealed_values};
 use crate::cli::output::{Failure, Format, Table, json_line, warn};
 
@@ -56,8 +56,7 @@ pub(crate) struct Txn {
 
 impl Txn {
     pub(crate) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
-        let script = String::from_utf8(read_stdin("script").await?)
-            .map_err(|_| Failure::invalid("the script on stdin is not UTF-8 text"))?;
+        let script = text_of("script", &read_stdin("script").await?)?;
         let invalid = |error: script::ScriptError| Failure::invalid(error.to_string());
         if let Some(txn) = script::parse_call(&script).map_err(invalid)? {
             return self.call(common, txn).await;

@@ -5,9 +5,7 @@ use conclave_client_lib::text::shown;
 use conclave_config::Attribution;
 use conclave_consensus::common::types::Sequence;
 use serde_json::{Map, Value};
-use std::path::Path;
 
-use crate::cli::common::{print_aside, run_blocking};
 use crate::cli::output::{Failure, warn};
 
 /// The characters of a key that a message shows.
@@ -98,15 +96,4 @@ pub(crate) fn warn_of_suspects(browser: &Browser) {
     for suspect in browser.suspects() {
         warn(&format!("{suspect}; its reply was not used"));
     }
-}
-
-/// Writes the file that `--out` names. Returns whether standard output is still free for a result.
-pub(crate) async fn write_out(path: &Path, bytes: Vec<u8>) -> Result<bool, Failure> {
-    if crate::cli::common::receipt_file::STDOUT.iter().any(|name| path.as_os_str() == *name) {
-        return print_aside(bytes).await.map(|_| false);
-    }
-    let path = path.to_owned();
-    let write =
-        move || std::fs::write(&path, bytes).map_err(|error| Failure::file("write", &path, &error));
-    run_blocking(write).await.map(|()| true)
 }

@@ -20,7 +20,8 @@ use std::fs::File;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
-use super::browsing::{warn_of_suspects, write_out};
+use super::browsing::warn_of_suspects;
+use crate::cli::common::write_out;
 use crate::cli::common::{Common, STATUS_TIMEOUT, closing, require_proofs};
 use crate::cli::output::{Failure, Format, Table, print_json, printable};
 

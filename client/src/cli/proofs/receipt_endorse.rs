@@ -1,8 +1,8 @@
 //! `conclave receipt endorse`: collects the attestations of all voters for a receipt.
 
-use super::browsing::write_out;
 use super::facts::Verified;
 use super::receipt_reading::verify;
+use crate::cli::common::write_out;
 use crate::cli::common::{Common, closing, require_proofs};
 use crate::cli::output::{Failure, Format, print, print_json, printable, warn};
 use clap::Args;

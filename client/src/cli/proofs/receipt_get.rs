@@ -12,13 +12,12 @@ use serde_json::Value;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-use super::browsing::{
-    author_text, gap_text, no_key, quoted, suspects_json, warn_of_suspects, write_out,
-};
+use super::browsing::{author_text, gap_text, no_key, quoted, suspects_json, warn_of_suspects};
 use super::history::{change_json, last_delete};
 use crate::cli::common::disclosing::Labels;
 use crate::cli::common::receipt_file::VersionOption;
 use crate::cli::common::typed::Typed;
+use crate::cli::common::write_out;
 use crate::cli::common::{Common, closing, require_proofs};
 use crate::cli::output::{Failure, Format, print, print_json, printable, warn};
 

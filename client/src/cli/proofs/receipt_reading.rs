@@ -2,13 +2,13 @@
 
 use super::facts::Verified;
 use crate::cli::output::{Failure, warn};
+use conclave_config::program::streams::open_input;
+use conclave_config::text::decode;
 use conclave_config::{ExitCode, date};
 use conclave_consensus::clients::receipt::{
     AnyReceipt, Demand, DemandError, RECEIPT_BYTES_MAX, ReceiptError, SignerCount,
 };
 use conclave_consensus::common::membership::Genesis;
-use conclave_records::decode;
-use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
 
@@ -53,7 +53,7 @@ pub(super) fn not_proven(path: &Path, reason: impl std::fmt::Display) -> Failure
 pub(super) fn read_text(path: &Path) -> Result<String, Failure> {
     let failed = |error| Failure::file("read", path, &error);
     let mut bytes = Vec::new();
-    let file = File::open(path).map_err(failed)?;
+    let file = open_input(path).map_err(failed)?;
     file.take(RECEIPT_BYTES_MAX as u64 + 1).read_to_end(&mut bytes).map_err(failed)?;
     if bytes.len() > RECEIPT_BYTES_MAX {
         return Err(not_proven(

@@ -6,6 +6,7 @@ use conclave_config::genesis::settings::limits;
 use conclave_config::genesis::warnings::warnings;
 use conclave_config::home::first_homes;
 use conclave_config::home::members_file::MembersFile;
+use conclave_config::program::streams::on_disk;
 use conclave_config::{Algorithm, ExitCode};
 use serde_json::json;
 use std::path::PathBuf;
@@ -43,7 +44,7 @@ struct Assemble {
     #[arg(long, value_name = "NAME=VALUE")]
     limit: Vec<String>,
     /// The file to write; it is never overwritten
-    #[arg(long, default_value = "genesis.toml", value_name = "FILE")]
+    #[arg(long, default_value = "genesis.toml", value_name = "FILE", value_parser = on_disk())]
     out: PathBuf,
     /// Finishes these homes, whose keys `conclave join-file` has made
     #[arg(long, value_name = "DIR,…", value_delimiter = ',')]

@@ -5,6 +5,7 @@ use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
 use conclave_client_lib::browse::{Browser, ReceiptVersion};
+use conclave_config::text::decode;
 use conclave_consensus::clients::account::Account;
 use conclave_consensus::clients::receipt::Demand;
 use conclave_consensus::clients::receipt::{Facts, RECEIPT_BYTES_MAX, Receipt, RequestFacts};
@@ -12,7 +13,6 @@ use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::execution::kv::{KeyChange, changes};
 use conclave_consensus::execution::sessions::RequestPosition;
 use conclave_crypto::envelope::Envelope;
-use conclave_records::decode;
 use serde_json::{Value, json};
 
 use super::ledger::{Version, call_json, text, words};

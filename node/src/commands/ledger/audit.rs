@@ -14,6 +14,7 @@ use crate::commands::CommandError;
 use crate::commands::open_input;
 use crate::machine::Machine;
 use crate::storage::{RocksStorage, SharedResources};
+use conclave_config::text::Utf8Text;
 use conclave_config::{CommitCertificateText, ExitCode, Protocol, genesis};
 use conclave_consensus::common::bundle::BundlePath;
 use conclave_consensus::common::membership::Genesis;
@@ -47,7 +48,9 @@ pub(super) fn run(
     out: &mut impl Write,
 ) -> Result<ExitCode, CommandError> {
     let genesis = genesis::load(genesis)?;
-    let file = open_input(export).map_err(|error| unreadable(export, &error))?;
+    let file = open_input(export)
+        .and_then(|it| Utf8Text::new(it, None))
+        .map_err(|error| unreadable(export, &error))?;
     let mut lines = BufReader::new(file);
     let protocol = Protocol::of(&genesis);
     let cluster = genesis.cluster();
@@ -78,6 +81,7 @@ pub(super) fn run(
         if read.map_err(|error| unreadable(export, &error))? == 0 {
             break;
         }
+        // Files that were joined have a byte-order mark at the start of each part.
         let line = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&line);
         if !line.trim_ascii().is_empty() {
             bad = audit.line(line)?;

@@ -26,6 +26,7 @@ pub(super) use verify::fault_of;
 use super::CommandError;
 use crate::storage::{Kind, OpenError, RocksStorage, SharedResources, holder};
 use conclave_config::home::node_config::NodeConfig;
+use conclave_config::program::streams::on_disk;
 use conclave_config::{ConfigError, ExitCode, Protocol, genesis};
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::types::{ReplicaId, Sequence};
@@ -100,7 +101,7 @@ enum LedgerCommand {
         #[arg(long, value_name = "DIR")]
         other: PathBuf,
         /// Write evidence into this directory against the replicas that voted for both ledgers.
-        #[arg(long, value_name = "DIR")]
+        #[arg(long, value_name = "DIR", value_parser = on_disk())]
         evidence: Option<PathBuf>,
     },
     /// Execute the blocks again with this program and replace the ledger, after a wrong build has run. The old one is kept.

@@ -14,6 +14,7 @@ use super::{CommandError, unwritable};
 use crate::new_file::NewFile;
 use crate::storage::{Layered, RocksStorage};
 use conclave_config::ExitCode;
+use conclave_config::program::streams::is_standard_output;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::ledger::header;
 use conclave_consensus::execution::storage::Storage;
@@ -31,7 +32,7 @@ pub struct RecoverArgs {
     /// needed.
     #[arg(required = true, value_name = "HOME")]
     homes: Vec<PathBuf>,
-    /// The new file for the keys and values, which `conclave import` reads [default: only report].
+    /// The new file for the keys and values, which `conclave import` reads; - is standard output [default: only report].
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
     /// Leave out the blocks that are not known to be decided, although their writes may have been acknowledged.
@@ -58,7 +59,10 @@ enum Output {
 /// When a home cannot be read or its node runs, when no ledger verifies or two ledgers contradict each other, and when
 /// the file exists or cannot be written.
 pub fn run(args: RecoverArgs, out: &mut impl Write) -> Result<(), CommandError> {
-    if let Some(file) = args.out.as_ref().filter(|file| file.symlink_metadata().is_ok()) {
+    let takes_stdout = args.out.as_deref().is_some_and(is_standard_output);
+    if let Some(file) =
+        args.out.as_ref().filter(|file| !takes_stdout && file.symlink_metadata().is_ok())
+    {
         let message = format!("{} exists already; choose another --out", file.display());
         return Err(CommandError::new(ExitCode::InvalidInput, message));
     }
@@ -98,8 +102,9 @@ pub fn run(args: RecoverArgs, out: &mut impl Write) -> Result<(), CommandError> 
         keys,
         file,
     };
+    let mut out: &mut dyn Write = if takes_stdout { &mut std::io::stderr() } else { out };
     match args.output {
-        Output::Simple => report.print(out)?,
+        Output::Simple => report.print(&mut out)?,
         Output::Json => writeln!(out, "{}", report.json())?,
     }
     Ok(())
@@ -171,8 +176,11 @@ fn write_file(
     cluster: Digest,
 ) -> Result<StateCounts, CommandError> {
     let refused = |error: std::io::Error| unwritable(path, &error);
-    let mut out = BufWriter::new(NewFile::create(path, &[]).map_err(refused)?);
+    let mut out = BufWriter::new(super::create_output(path, &[])?);
     let keys = write_state(ledger, cluster, &mut out)?;
-    out.into_inner().map_err(|error| refused(error.into_error()))?.finish().map_err(refused)?;
+    out.into_inner()
+        .map_err(|error| refused(error.into_error()))?
+        .finish(NewFile::finish)
+        .map_err(refused)?;
     Ok(keys)
 }

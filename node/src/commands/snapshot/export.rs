@@ -1,11 +1,12 @@
-//! `snapshot export`: the keys of a snapshot, for a new cluster. They go to a file and not to stdout, because they are
-//! proven only when the whole snapshot has been read.
+//! `snapshot export`: the keys of a snapshot, for a new cluster. They are proven only when the whole snapshot has been
+//! read, so none is written before.
 
 use super::{Facts, SnapshotFile, describe};
 use crate::commands::ledger::{StateCounts, seal_lines};
 use crate::commands::snapshot_input::BUFFER_BYTES;
-use crate::commands::{CommandError, unwritable};
+use crate::commands::{CommandError, create_output, unwritable};
 use crate::new_file::NewFile;
+use conclave_config::program::streams::{Destination, is_standard_output};
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::governance::seals::{GENERATION_ROWS, Generation};
@@ -25,7 +26,7 @@ use std::path::Path;
 pub(super) fn run(file: &Path, genesis: &Genesis, path: &Path) -> Result<Facts, CommandError> {
     let refused = |error: io::Error| unwritable(path, &error);
     let snapshot = SnapshotFile::open(file)?;
-    let out = NewFile::create(path, &[]).map_err(refused)?;
+    let out = create_output(path, &[])?;
     // The registry says which keys outlast their leases. It comes after the store, and a pipe cannot be read twice.
     let mut store = Spool::beside(path).map_err(refused)?;
     let mut registry = Spool::beside(path).map_err(refused)?;
@@ -55,7 +56,7 @@ pub(super) fn run(file: &Path, genesis: &Genesis, path: &Path) -> Result<Facts, 
 fn write(
     [store, registry, generations]: [Spool; 3],
     cluster: Digest,
-    out: NewFile,
+    out: Destination<NewFile>,
 ) -> io::Result<StateCounts> {
     let (tables, mut batch) = (MemoryStorage::default(), WriteBatch::default());
     for entry in registry.into_rows()? {
@@ -90,7 +91,7 @@ fn write(
             writeln!(out, "{line}")?;
         }
     }
-    out.into_inner()?.finish()?;
+    out.into_inner()?.finish(NewFile::finish)?;
     Ok(counts)
 }
 
@@ -102,7 +103,9 @@ struct Spool {
 
 impl Spool {
     fn beside(path: &Path) -> io::Result<Self> {
-        Ok(Self { file: BufWriter::new(tempfile::tempfile_in(path.with_file_name("."))?), rows: 0 })
+        let directory =
+            if is_standard_output(path) { std::env::temp_dir() } else { path.with_file_name(".") };
+        Ok(Self { file: BufWriter::new(tempfile::tempfile_in(directory)?), rows: 0 })
     }
 
     fn push(&mut self, key: &[u8], row: &[u8]) -> io::Result<()> {

@@ -10,6 +10,7 @@ use super::snapshot_input::SnapshotFile;
 use crate::http::snapshot::WAIT_MAX_S;
 use conclave_config::date;
 use conclave_config::genesis;
+use conclave_config::program::streams::is_standard_output;
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::execution::snapshot_file::Summary;
 use serde_json::{Value, json};
@@ -22,7 +23,14 @@ pub struct SnapshotArgs {
     #[command(subcommand)]
     command: SnapshotCommand,
     /// How the result is printed.
-    #[arg(short = 'w', long = "write-out", value_enum, default_value_t, global = true)]
+    #[arg(
+        short = 'w',
+        long = "write-out",
+        value_enum,
+        default_value_t,
+        global = true,
+        help_heading = "Global options"
+    )]
     output: Output,
 }
 
@@ -63,7 +71,7 @@ enum SnapshotCommand {
         /// The genesis file.
         #[arg(long, value_name = "FILE")]
         genesis: PathBuf,
-        /// The new file.
+        /// The new file; - is standard output.
         #[arg(long, value_name = "FILE")]
         out: PathBuf,
     },
@@ -77,14 +85,9 @@ type Facts = Vec<(&'static str, Value)>;
 /// # Errors
 /// When the snapshot is not right, or cannot be taken, read or written. Nothing has changed then.
 pub fn run(args: SnapshotArgs, out: &mut impl Write) -> Result<(), CommandError> {
+    let takes_stdout = matches!(&args.command, SnapshotCommand::Save { file: to, .. } | SnapshotCommand::Export { out: to, .. } if is_standard_output(to));
     let facts = match args.command {
-        SnapshotCommand::Save { file, home, wait } => {
-            let facts = save::run(&file, &home, wait)?;
-            if save::is_standard_output(&file) {
-                return Ok(print(&mut std::io::stderr(), args.output, facts)?);
-            }
-            facts
-        }
+        SnapshotCommand::Save { file, home, wait } => save::run(&file, &home, wait)?,
         SnapshotCommand::Verify { file, genesis } => {
             let genesis = genesis::load(genesis)?;
             describe(&SnapshotFile::open(&file)?.read(&genesis, &mut |_| Ok(()))?, &genesis)
@@ -94,6 +97,9 @@ pub fn run(args: SnapshotArgs, out: &mut impl Write) -> Result<(), CommandError>
             export::run(&file, &genesis::load(genesis)?, &out)?
         }
     };
+    if takes_stdout {
+        return Ok(print(&mut std::io::stderr(), args.output, facts)?);
+    }
     Ok(print(out, args.output, facts)?)
 }
 

@@ -1,7 +1,7 @@
 //! `snapshot save`: takes a snapshot from the running replica or from its files, and checks it while it is written.
 
 use super::{Facts, describe};
-use crate::commands::binary_output;
+use crate::commands::create_output;
 use crate::commands::ledger::{Extension, Home, unreadable};
 use crate::commands::snapshot_input::{BUFFER_BYTES, fault, progress_bar, secret};
 use crate::commands::{CommandError, own_replica, tell, unwritable};
@@ -34,26 +34,12 @@ struct Source {
     is_running: bool,
 }
 
-/// The place to which a snapshot goes.
-enum Target {
-    File(NewFile),
-    /// After a failure it has a part of a snapshot, which no command accepts.
-    Pipe(std::fs::File),
-}
-
-pub(super) fn is_standard_output(path: &Path) -> bool {
-    ["-", "/dev/stdout"].map(Path::new).contains(&path)
-}
-
 /// Saves the snapshot, and warns if it may lack acknowledged writes.
 pub(super) fn run(path: &Path, directory: &Path, wait_s: u64) -> Result<Facts, CommandError> {
     let home = Home::load(directory)?;
     let data = [Kind::Ledger, Kind::Journal].map(|kind| home.path(kind));
-    let mut target = if is_standard_output(path) {
-        Target::Pipe(binary_output()?)
-    } else {
-        Target::File(NewFile::create(path, &data).map_err(|error| unwritable(path, &error))?)
-    };
+    // After a failure a pipe has a part of a snapshot, which no command accepts.
+    let mut target = create_output(path, &data)?;
     let source = match holder(&home.path(Kind::Ledger)) {
         Some(_) => running(&NodeHome::load(directory)?, wait_s)?,
         None => stopped(&home)?,
@@ -62,11 +48,7 @@ pub(super) fn run(path: &Path, directory: &Path, wait_s: u64) -> Result<Facts, C
 
     let bar = progress_bar("{bar:40.cyan} {percent:>3} %  {msg}  {elapsed} gone", 1);
     let show = |bytes| bar.set_message(DecimalBytes(bytes).to_string());
-    let to: &mut dyn Write = match &mut target {
-        Target::File(file) => file,
-        Target::Pipe(pipe) => pipe,
-    };
-    let mut tee = Tee { from: bytes, to, copied: 0, show: &show, write_error: None };
+    let mut tee = Tee { from: bytes, to: &mut target, copied: 0, show: &show, write_error: None };
     let (input, mut rows) = (BufReader::with_capacity(BUFFER_BYTES, &mut tee), 0);
     let read = snapshot_file::read(input, &home.genesis, &secret(), &mut |part| {
         if let Part::Rows(count) = part {
@@ -89,9 +71,7 @@ pub(super) fn run(path: &Path, directory: &Path, wait_s: u64) -> Result<Facts, C
         }
         (Err(error), None) => return Err(fault("the replica's state", error)),
     };
-    if let Target::File(file) = target {
-        file.finish().map_err(|error| unwritable(path, &error))?;
-    }
+    target.finish(NewFile::finish).map_err(|error| unwritable(path, &error))?;
     drop(bar);
 
     let height = summary.target.height();

@@ -11,7 +11,7 @@ use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt as _;
 
 use crate::cli::common::sealed_for::SealedFor;
-use crate::cli::common::{Common, closing, print_aside, sealed_values};
+use crate::cli::common::{Common, closing, print_aside, sealed_values, while_read};
 use crate::cli::output::{Failure, Format, Table, json_line, note};
 use holding::Holding;
 
@@ -69,20 +69,20 @@ async fn listen(common: &Common, name: &[u8]) -> Result<ExitCode, Failure> {
         // A script may take the first line for the first leader, so no line precedes that.
         let mut had_leader = false;
         loop {
-            let text =
-                if let Some(Entry { key, value, create_revision, .. }) = leaders.next().await? {
-                    had_leader = true;
-                    let proposal =
-                        sealed_values::visible(&value, client.protection(&key, &value, None));
-                    describe(common, &key, Some(proposal), create_revision)
-                } else {
-                    note("the election has no leader");
-                    // The plain output is that of etcdctl, which has no line for this.
-                    if !had_leader || common.format(Format::Simple) != Format::Json {
-                        continue;
-                    }
-                    json_line(&json!({"key": null, "value": null, "token": null}))
-                };
+            let Some(leader) = while_read(leaders.next()).await else { return Ok(ExitCode::Ok) };
+            let text = if let Some(Entry { key, value, create_revision, .. }) = leader? {
+                had_leader = true;
+                let proposal =
+                    sealed_values::visible(&value, client.protection(&key, &value, None));
+                describe(common, &key, Some(proposal), create_revision)
+            } else {
+                note("the election has no leader");
+                // The plain output is that of etcdctl, which has no line for this.
+                if !had_leader || common.format(Format::Simple) != Format::Json {
+                    continue;
+                }
+                json_line(&json!({"key": null, "value": null, "token": null}))
+            };
             if !print_aside(text).await? {
                 return Ok::<_, Failure>(ExitCode::Ok);
             }

@@ -125,7 +125,7 @@ impl Api {
 
     async fn invoke(&self, invocation: &Invocation, body: Bytes) -> Result<OwnResponse, Problem> {
         let Invocation { client, kind, application, key, receipt, is_dry_run } = invocation;
-        let (json, wants_receipt) = (json_in(&body)?, *receipt != Wanted::None);
+        let (json, wants_receipt) = (&json_in(&body)?, *receipt != Wanted::None);
         if *is_dry_run {
             if let (Kind::Call, Some(key)) = (kind, key) {
                 check_idempotency_key(key)?;

@@ -1,19 +1,24 @@
 //! An application's events as server-sent events.
+//!
+//! By the HTML standard (§9.2), an `EventSource` reconnects when a stream ends, but gives up at any status other than 200. It resumes
+//! from the last id that it has seen, and otherwise repeats its first request.
 
+use axum::http::header::ACCEPT;
 use axum::http::request::Parts;
 use bytes::Bytes;
 use conclave_client_lib::events::{Event, EventId, Gap};
 use conclave_client_lib::{CallFailure, EventError, Events};
 use conclave_etcd::{EventStream, OwnResponse};
-use futures_util::stream;
+use futures_util::stream::{self, StreamExt as _};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 
 use super::parameters::Parameters;
 use super::problem::{Cause, Problem};
 use super::{Api, STREAMS_MAX};
-use crate::cli::events::start;
+use crate::cli::events::{open, start};
 
 /// A quiet stream gets a comment this often, so that each side notices when the other is gone.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
@@ -23,30 +28,64 @@ impl Api {
         let mut query = Parameters::of(head.uri.query().unwrap_or_default());
         let after = query.parsed("after", "the id of an event, or 0", |text| text.parse().ok())?;
         let last = query.number("last", 0..=u32::MAX)?;
-        let follows =
-            query.parsed("follow", "true or false", |text| text.parse().ok())?.unwrap_or(true);
+        let follows = follows(&mut query)?;
         query.finish()?;
         // A client that reconnects by itself sends its first address again, with this header.
         let resumed = head.headers.get("last-event-id").filter(|it| !it.is_empty());
         let resumed = resumed.map(|it| String::from_utf8_lossy(it.as_bytes()).parse::<EventId>());
-        let after = resumed.transpose().map_err(|why| Cause::Malformed.because(why))?.or(after);
-        let permit = Arc::clone(&self.streams).try_acquire_owned().map_err(|_| {
-            Cause::Busy
-                .because(format!("the gateway serves {STREAMS_MAX} streams of events already"))
-        })?;
-        let after = start(&self.watching, name, after, last).await?;
-        let events = self.watching.events(name, after).await?;
-        Ok(Box::pin(stream::unfold(Some((events, permit)), move |open| async move {
-            let (mut events, permit) = open?;
-            Some(match next_part(&mut events, follows).await.transpose()? {
-                Ok(part) => (part, Some((events, permit))),
-                Err(error) => {
-                    let json = OwnResponse::from(Problem::from(error)).json;
-                    (format!("event: error\ndata: {json}\n\n").into(), None)
-                }
-            })
-        })))
+        let mut after = resumed.transpose().map_err(|why| Cause::Malformed.because(why))?.or(after);
+        let (reconnects, has_id) = (follows && asks_for_events(head), after.is_some());
+        let opened = async {
+            let permit = Arc::clone(&self.streams).try_acquire_owned().map_err(|_| {
+                Cause::Busy
+                    .because(format!("the gateway serves {STREAMS_MAX} streams of events already"))
+            })?;
+            after = start(&self.watching, name, after, last).await?;
+            Ok::<_, Problem>(parts(open(&self.watching, name, after, last).await?, follows, permit))
+        };
+        let parts = match opened.await {
+            Err(problem)
+                if reconnects && matches!(problem.cause, Cause::Busy | Cause::Unavailable) =>
+            {
+                stream::iter([error_part(problem)]).boxed()
+            }
+            opened => opened?,
+        };
+        let first = after.filter(|_| follows).and_then(|id| match (reconnects, has_id) {
+            // Some libraries ignore an id that comes without data.
+            (true, false) => Some(format!("event: start\nid: {id}\ndata: {{}}\n\n")),
+            // By the standard's letter, a comment or an error before the first id would erase the client's.
+            (true, true) | (false, false) => Some(format!("id: {id}\n\n")),
+            (false, true) => None,
+        });
+        Ok(stream::iter(first.map(Bytes::from)).chain(parts).boxed())
     }
+}
+
+pub(super) fn follows(query: &mut Parameters<'_>) -> Result<bool, Problem> {
+    Ok(query.parsed("follow", "true or false", |text| text.parse().ok())?.unwrap_or(true))
+}
+
+/// Whether the client says that it follows the standard.
+fn asks_for_events(head: &Parts) -> bool {
+    head.headers
+        .get_all(ACCEPT)
+        .iter()
+        .any(|it| it.to_str().is_ok_and(|it| it.contains("text/event-stream")))
+}
+
+fn parts(events: Events, follows: bool, permit: OwnedSemaphorePermit) -> EventStream {
+    Box::pin(stream::unfold(Some((events, permit)), move |open| async move {
+        let (mut events, permit) = open?;
+        Some(match next_part(&mut events, follows).await.transpose()? {
+            Ok(part) => (part, Some((events, permit))),
+            Err(error) => (error_part(error.into()), None),
+        })
+    }))
+}
+
+fn error_part(problem: Problem) -> Bytes {
+    format!("event: error\ndata: {}\n\n", OwnResponse::from(problem).json).into()
 }
 
 async fn next_part(events: &mut Events, follows: bool) -> Result<Option<Bytes>, EventError> {

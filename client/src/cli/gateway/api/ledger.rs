@@ -3,11 +3,11 @@
 use crate::cli::proofs::facts::Verified;
 use bytes::Bytes;
 use conclave_client_lib::browse::{Browser, HistoryCursor, HistoryOptions, ReceiptVersion};
+use conclave_config::text::decode;
 use conclave_consensus::clients::receipt::AnyReceipt;
 use conclave_consensus::clients::receipt::Demand;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::sessions::RequestPosition;
-use conclave_records::decode;
 use serde::de::IgnoredAny;
 use std::sync::Arc;
 

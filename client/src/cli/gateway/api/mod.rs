@@ -84,6 +84,13 @@ impl OwnRoutes for Api {
         let stream = async move { Ok(self.stream(name, head).await?) };
         (head.method == "GET").then(|| Box::pin(stream) as _)
     }
+
+    fn is_listing(&self, head: &Parts) -> bool {
+        matches!(
+            events::follows(&mut Parameters::of(head.uri.query().unwrap_or_default())),
+            Ok(false)
+        )
+    }
 }
 
 impl Api {
@@ -181,10 +188,12 @@ fn segments(head: &Parts) -> Vec<&str> {
 }
 
 /// The JSON of a body.
-fn json_in(body: &[u8]) -> Result<&str, Problem> {
-    let json = serde_json::from_slice(body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body));
-    json.map(RawValue::get)
-        .map_err(|error| Cause::Malformed.because(format!("the body is not JSON: {error}")))
+fn json_in(body: &[u8]) -> Result<String, Problem> {
+    let malformed = |error: &dyn std::error::Error| {
+        Cause::Malformed.because(format!("the body is not JSON: {error}"))
+    };
+    let text = conclave_config::text::decode(body).map_err(|it| malformed(&it))?;
+    serde_json::from_str(&text).map(|it| RawValue::get(it).to_owned()).map_err(|it| malformed(&it))
 }
 
 /// A route that takes no body and changes nothing. Its handler returns JSON.

@@ -15,7 +15,7 @@ impl Api {
     }
 
     pub(super) async fn open(&self, body: Bytes, discloses: bool) -> Result<String, Problem> {
-        let (client, json) = (&self.client, json_in(&body)?);
+        let (client, json) = (&self.client, &json_in(&body)?);
         Ok(if discloses {
             client.disclose_json(json).await?
         } else {
@@ -30,6 +30,6 @@ pub(super) async fn wrap(
     about: String,
     body: Bytes,
 ) -> Result<String, Problem> {
-    let wrapped = client.wrap(&prefix, &about, json_in(&body)?).await?;
+    let wrapped = client.wrap(&prefix, &about, &json_in(&body)?).await?;
     Ok(serde_json::to_string(&wrapped).expect("plain fields"))
 }

@@ -2,14 +2,15 @@
 
 use clap::Args;
 use conclave_client_lib::client::Client;
+use conclave_config::text::Utf8Text;
 use conclave_consensus::clients::sealing::inputs::{OPENED, envelopes_in};
 use serde_json::value::RawValue;
-use std::io::{self, BufRead as _, BufReader};
+use std::io::{self, BufReader};
 use tokio::sync::mpsc;
 
 use crate::cli::common::json_input::read_json;
-use crate::cli::common::print_aside;
 use crate::cli::common::sealed_for::SealedFor;
+use crate::cli::common::{print_aside, while_read};
 use crate::cli::output::{Failure, note, print, warn};
 
 /// Arguments of `sealed wrap`.
@@ -59,7 +60,7 @@ impl Open {
         let (sender, mut values) = mpsc::channel(1);
         std::thread::spawn(move || read_values(&sender));
         let mut has_noted = false;
-        while let Some(value) = values.recv().await {
+        while let Some(value) = while_read(values.recv()).await.flatten() {
             let value = value
                 .map_err(|error| Failure::invalid(format!("the input is not JSON: {error}")))?;
             let opened = if self.disclose {
@@ -87,13 +88,11 @@ fn has_closed_envelope(opened: &str) -> bool {
 }
 
 fn read_values(sender: &mpsc::Sender<serde_json::Result<Box<RawValue>>>) {
-    const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
-    let mut input = BufReader::new(io::stdin());
-    if input.fill_buf().is_ok_and(|it| it.starts_with(BYTE_ORDER_MARK)) {
-        input.consume(BYTE_ORDER_MARK.len());
-    }
     // The command may have ended.
-    let _ = serde_json::Deserializer::from_reader(input)
-        .into_iter()
-        .try_for_each(|it| sender.blocking_send(it));
+    let _ = match Utf8Text::new(io::stdin(), None) {
+        Ok(text) => serde_json::Deserializer::from_reader(BufReader::new(text))
+            .into_iter()
+            .try_for_each(|it| sender.blocking_send(it)),
+        Err(error) => sender.blocking_send(Err(serde_json::Error::io(error))),
+    };
 }

@@ -11,6 +11,7 @@ use conclave_client_lib::client::Client;
 use conclave_client_lib::sealing::HandedOut;
 use conclave_config::client_key::Passphrase;
 use conclave_config::home::{encryption_keys, recipient_file, seals_file};
+use conclave_config::program::streams::on_disk;
 use conclave_config::{ExitCode, shell_word};
 use conclave_crypto::Digest;
 use serde_json::json;
@@ -49,7 +50,7 @@ enum Action {
     /// Gives a client of your organization the key with which it reads and writes sealed values
     Key {
         /// The client's home, or a directory whose files you copy there
-        #[arg(long, value_name = "DIR")]
+        #[arg(long, value_name = "DIR", value_parser = on_disk())]
         out: PathBuf,
         /// Encrypts the key with a passphrase from the terminal, or from the file that CONCLAVE_PASSPHRASE_FILE names
         #[arg(long)]

@@ -5,8 +5,8 @@ use conclave_client_lib::client::Client;
 use conclave_client_lib::sealing::Recipient;
 use conclave_config::genesis::join_file::organization_name;
 use conclave_config::home::recipient_file;
+use conclave_config::text::decode;
 use conclave_crypto::Signed;
-use conclave_records::decode;
 use std::path::{Path, PathBuf};
 
 use crate::cli::common::read_file;

@@ -60,7 +60,7 @@ impl Load for Payments {
                 });
             }
         }
-        // The command takes no idempotency key. It has to get through every step by itself.
+        // The command has to get through every step by itself. Every other one has an idempotency key, and is run twice.
         let payer = world.organization(INSURER);
         workers.repeat(3_000, move |round| {
             let account = format!("Harbor/command-{round}");
@@ -69,9 +69,14 @@ impl Load for Payments {
             } else {
                 String::new()
             };
-            payer
-                .command(&format!("call bank '{}' {receipt}", transfer(&payer, &account)))
-                .succeeds();
+            let call = format!("call bank '{}' {receipt} -w json", transfer(&payer, &account));
+            if round % 2 == 0 {
+                payer.command(&call).succeeds();
+            } else {
+                let keyed = format!("{call} --idempotency-key {account}");
+                let results = [(); 2].map(|()| payer.command(&keyed).succeeds().json());
+                self.repeats.lock().push(results);
+            }
             self.paid.lock().insert(account);
         });
     }

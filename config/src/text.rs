@@ -1,4 +1,4 @@
-//! Decodes the text of a file to UTF-8, whatever program saved it.
+//! Decodes every text that a user supplies to UTF-8, whatever program saved it.
 //!
 //! A byte-order mark tells the encoding. Without one, the text has the encoding that the user names. If the user names
 //! none, UTF-16 is recognized, because no other text has a NUL beside each separator, and everything else is taken for
@@ -8,10 +8,31 @@ use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE};
 use std::cmp::Ordering;
 use std::io::{self, Read};
 
-use super::record::{RecordError, invalid_data};
-
 /// Bytes read at once.
 const CHUNK_BYTES: usize = 64 << 10;
+
+/// Bytes that are not text in their encoding. A reader returns this inside an [`io::Error`].
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("line {line}: {reason}")]
+#[non_exhaustive]
+pub struct NotText {
+    /// The line, from 1.
+    pub line: u64,
+    /// The reason, for the user.
+    pub reason: String,
+}
+
+impl NotText {
+    fn new(line: u64, what: &str) -> Self {
+        Self { line, reason: format!("{what}; save it as UTF-8") }
+    }
+}
+
+impl From<NotText> for io::Error {
+    fn from(error: NotText) -> Self {
+        Self::new(io::ErrorKind::InvalidData, error)
+    }
+}
 
 /// Finds an encoding by one of its WHATWG labels: `utf-16le`, `windows-1252`, `shift_jis`.
 ///
@@ -25,8 +46,8 @@ pub fn parse_encoding(label: &str) -> Result<&'static Encoding, String> {
 
 /// Reads any text as UTF-8 without a byte-order mark. Input that is taken for UTF-8 passes unchanged and unchecked: the
 /// code that splits it into records can then name the one that is not UTF-8.
-pub(super) struct Utf8Text {
-    input: Box<dyn Read>,
+pub struct Utf8Text<R = Box<dyn Read>> {
+    input: R,
     /// `None` for UTF-8.
     decoder: Option<Decoder>,
     /// Bytes that were read and not yet decoded.
@@ -38,19 +59,19 @@ pub(super) struct Utf8Text {
     /// Line feeds decoded.
     lines: u64,
     /// The error to return once `text` was read: malformed input follows it.
-    malformed: Option<RecordError>,
+    malformed: Option<NotText>,
 }
 
-impl Utf8Text {
+impl<R: Read> Utf8Text<R> {
     /// Finds out the encoding of `input`: that of its byte-order mark, or else `named`, or else UTF-16 if the first
     /// bytes look like that, and UTF-8 otherwise.
-    pub(super) fn new(
-        mut input: Box<dyn Read>,
-        named: Option<&'static Encoding>,
-    ) -> Result<Self, RecordError> {
+    ///
+    /// # Errors
+    /// When the input cannot be read, or is UTF-32.
+    pub fn new(mut input: R, named: Option<&'static Encoding>) -> io::Result<Self> {
         let mut bytes = read_start(&mut input)?;
         if is_utf32(&bytes) {
-            return Err(RecordError::new(1, "this is UTF-32 text; save it as UTF-8"));
+            return Err(NotText::new(1, "this is UTF-32 text").into());
         }
         let encoding = match Encoding::for_bom(&bytes) {
             Some((encoding, length)) => {
@@ -68,7 +89,7 @@ impl Utf8Text {
     fn decode(&mut self) -> io::Result<()> {
         let Some(decoder) = &mut self.decoder else { return Ok(()) };
         if let Some(malformed) = self.malformed.take() {
-            return Err(invalid_data(malformed));
+            return Err(malformed.into());
         }
         (self.handed, self.text) = (0, Vec::new());
         while self.text.is_empty() && !self.ended {
@@ -88,10 +109,9 @@ impl Utf8Text {
             self.lines += self.text.iter().filter(|byte| **byte == b'\n').count() as u64;
             if matches!(result, DecoderResult::Malformed(..)) {
                 let name = decoder.encoding().name();
-                let reason = format!("this is not {name} text; --encoding names another encoding");
-                let malformed = RecordError::new(self.lines + 1, reason);
+                let malformed = NotText::new(self.lines + 1, &format!("this is not {name} text"));
                 if self.text.is_empty() {
-                    return Err(invalid_data(malformed));
+                    return Err(malformed.into());
                 }
                 // The text before the malformed input is returned first.
                 self.malformed = Some(malformed);
@@ -101,7 +121,7 @@ impl Utf8Text {
     }
 }
 
-impl Read for Utf8Text {
+impl<R: Read> Read for Utf8Text<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.handed == self.text.len() {
             if self.decoder.is_none() {
@@ -118,17 +138,32 @@ impl Read for Utf8Text {
 }
 
 /// The text of a small file, in any encoding that can be recognized from its bytes.
-pub fn decode(bytes: &[u8]) -> io::Result<String> {
-    let mut text = String::new();
-    let input = Box::new(io::Cursor::new(bytes.to_vec()));
-    Utf8Text::new(input, None).map_err(invalid_data)?.read_to_string(&mut text)?;
-    Ok(text)
+///
+/// # Errors
+/// [`NotText`].
+pub fn decode(bytes: &[u8]) -> Result<String, NotText> {
+    let mut text = Vec::new();
+    let read = Utf8Text::new(bytes, None).and_then(|mut it| it.read_to_end(&mut text));
+    read.map_err(|error| {
+        error.downcast().unwrap_or_else(|other| NotText::new(1, &other.to_string()))
+    })?;
+    String::from_utf8(text).map_err(|error| {
+        let before = &error.as_bytes()[..error.utf8_error().valid_up_to()];
+        NotText::new(
+            before.split(|byte| *byte == b'\n').count() as u64,
+            "this line is not UTF-8 text",
+        )
+    })
 }
 
 /// Reads enough to tell the encoding, but waits for no more than the first line of a pipe.
 fn read_start(input: &mut impl Read) -> io::Result<Vec<u8>> {
     let (mut start, mut chunk) = (Vec::new(), [0; 4096]);
-    while start.len() < 4 || (start.len() < CHUNK_BYTES && !start.iter().any(is_line_end)) {
+    // A program may send JSON without the end of a line, and wait for the reply.
+    let is_json =
+        |start: &[u8]| matches!(start, [b'{' | b'[', b'"' | b'{' | b'}' | b']' | b' ', ..]);
+    let has_line = |start: &[u8]| start.len() >= 4 && start.iter().any(is_line_end);
+    while start.len() < CHUNK_BYTES && !has_line(&start) && !is_json(&start) {
         match input.read(&mut chunk) {
             Ok(0) => break,
             Ok(read) => start.extend_from_slice(&chunk[..read]),
@@ -233,7 +268,7 @@ mod tests {
         let mut read = Vec::new();
         let error = text.read_to_end(&mut read).unwrap_err();
         assert_eq!(read, b"a\nb\nc");
-        assert_eq!(RecordError::from(error).line, 3);
+        assert_eq!(error.downcast::<NotText>().unwrap().line, 3);
     }
 
     #[test]

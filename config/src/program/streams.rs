@@ -1,0 +1,78 @@
+//! The files that a command line names, of which `-` is standard input or output.
+
+use std::fs::File;
+use std::io::{self, Write};
+use std::os::fd::AsFd as _;
+use std::path::Path;
+
+/// Names of standard output. It is not opened a second time: if it is redirected to a file, a second handle would write from the
+/// start of that file.
+const STANDARD_OUTPUT: [&str; 4] = ["-", "/dev/stdout", "/dev/fd/1", "/proc/self/fd/1"];
+
+/// The place to which a command writes what it makes.
+#[derive(Debug)]
+pub enum Destination<F> {
+    /// Standard output, where the command must then print nothing else.
+    Stdout,
+    /// A file.
+    File(F),
+}
+
+impl<F> Destination<F> {
+    /// Calls `create` unless the path names standard output.
+    ///
+    /// # Errors
+    /// Those of `create`.
+    pub fn open<E>(path: &Path, create: impl FnOnce(&Path) -> Result<F, E>) -> Result<Self, E> {
+        if is_standard_output(path) { Ok(Self::Stdout) } else { create(path).map(Self::File) }
+    }
+
+    /// Flushes standard output, or calls `close` for the file.
+    ///
+    /// # Errors
+    /// When the last bytes cannot be written.
+    pub fn finish(self, close: impl FnOnce(F) -> io::Result<()>) -> io::Result<()> {
+        if let Self::File(file) = self { close(file) } else { io::stdout().flush() }
+    }
+}
+
+impl<F: Write> Write for Destination<F> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if let Self::File(file) = self { file.write(bytes) } else { io::stdout().write(bytes) }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        if let Self::File(file) = self { file.flush() } else { io::stdout().flush() }
+    }
+}
+
+/// Whether a path names standard output.
+#[must_use]
+pub fn is_standard_output(path: &Path) -> bool {
+    STANDARD_OUTPUT.iter().any(|name| path.as_os_str() == *name)
+}
+
+/// Opens a file, or standard input for `-`.
+///
+/// # Errors
+/// When the system refuses.
+pub fn open_input(path: &Path) -> io::Result<File> {
+    if path.as_os_str() == "-" {
+        return io::stdin().as_fd().try_clone_to_owned().map(File::from);
+    }
+    File::open(path)
+}
+
+/// The parser of an option whose output has to be on a disk, such as a directory or a private key.
+#[cfg(feature = "cli")]
+#[must_use]
+pub fn on_disk() -> impl clap::builder::TypedValueParser<Value = std::path::PathBuf> {
+    use clap::builder::{PathBufValueParser, TypedValueParser as _};
+    PathBufValueParser::new().try_map(|path| {
+        if path.as_os_str() == "-" {
+            Err("this cannot go to standard output; give a path")
+        } else {
+            Ok(path)
+        }
+    })
+}

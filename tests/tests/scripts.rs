@@ -1,0 +1,80 @@
+//! What a shell script needs: one payment, the kind of a failure, exact bytes, its own encoding, and pipes.
+
+use crate::sealed::sh;
+use conclave_tests::{Cluster, Outcome, Setup};
+
+const PAY: &str =
+    r#"client 0 call bank '{"transfer":{"from":"acme","to":"globex","amount":30}}' -w json"#;
+
+fn with_module(name: &str, setup: &str) -> Cluster {
+    let cluster = Cluster::start_with(&Setup::default());
+    std::fs::copy(format!("../examples/modules/{name}.wasm"), cluster.scratch("m.wasm"))
+        .expect("the example");
+    let deploy = format!("id=$(echo '{setup}' | iconv -t utf-16 | owner 0 propose deploy {name} 1 --module m.wasm --setup -)
+        for i in 1 2 3; do owner $i approve $id --module m.wasm; done");
+    sh(&cluster, &deploy).succeeds();
+    cluster
+}
+
+fn kind(outcome: Outcome) -> serde_json::Value {
+    assert_eq!(outcome.stdout, "");
+    let mut json: serde_json::Value =
+        outcome.stderr.lines().last().expect("an error").parse().expect("JSON");
+    assert_eq!(json["exit_code"], outcome.code);
+    json["error"].take()
+}
+
+#[test]
+fn a_script_pays_once_and_tells_an_unknown_outcome_from_a_call_that_was_not_sent() {
+    let mut cluster = with_module("bank", r#"{"acme":100}"#);
+    let first = sh(&cluster, &format!("{PAY} --idempotency-key a")).succeeds().json();
+    let again = sh(&cluster, &format!("{PAY} --idempotency-key a --receipt r")).succeeds().json();
+    assert_eq!(
+        (&again["reply"], &again["position"], &again["repeated"]),
+        (&70.into(), &first["position"], &true.into())
+    );
+    let proven = sh(&cluster, "conclave receipt verify - --genesis net/genesis.toml -w json <r");
+    assert_eq!(proven.succeeds().json()["height"], first["height"]);
+    assert_eq!(kind(sh(&cluster, &format!("{PAY} --idempotency-key ''"))), "invalid");
+    assert_eq!(kind(sh(&cluster, "client 0 call bank 1 --idempotency-key a -w json")), "refused");
+    assert_eq!(kind(sh(&cluster, "client 0 put k v -w json >/dev/full")), "executed");
+
+    cluster.nodes[2..].iter_mut().for_each(|node| node.kill());
+    // The first attempt inherits a session, and the second cannot open one.
+    for expected in ["outcome_unknown", "unavailable"] {
+        assert_eq!(
+            kind(sh(&cluster, &format!("{PAY} --idempotency-key b --timeout 3s"))),
+            expected
+        );
+    }
+    cluster.nodes[2..].iter_mut().for_each(|node| node.start());
+    assert_eq!(
+        sh(&cluster, &format!("{PAY} --idempotency-key b --timeout 60s")).succeeds().json()["reply"],
+        40
+    );
+}
+
+#[test]
+fn files_keep_their_bytes_texts_may_be_utf16_and_a_dash_is_standard_output() {
+    let cluster = Cluster::start_with(&Setup::default());
+    let script = r#"printf '\377\376\0\n\n' >document; client 0 put document <document
+        client 0 get document --out - | cmp - document
+        printf '\nput ship Zoë\n' | iconv -f utf-8 -t utf-16 | client 0 txn
+        echo '{"a":1}' | iconv -t utf-16 | client 0 sealed open | grep -x '{"a":1}'
+        client 0 members --save - | iconv -t utf-16 >members; client 0 members --load members
+        iconv -f utf-8 -t utf-16 net/genesis.toml >genesis
+        conclave-node snapshot save - --home net/node0 --wait 60 | conclave-node snapshot export - --genesis genesis --out - >state
+        grep Zoë state; test $(wc -l <state) = 2
+        conclave-node ledger export --home net/node0 | iconv -f utf-8 -t utf-16 | conclave-node ledger audit - --genesis genesis"#;
+    sh(&cluster, script).succeeds();
+    sh(&cluster, "client 0 get absent --out absent").exits(1);
+    sh(&cluster, "conclave-node keygen --out -").exits(128);
+    assert!(!cluster.scratch("-").exists() && !cluster.scratch("absent").exists());
+}
+
+#[test]
+fn a_quiet_stream_ends_when_its_reader_leaves() {
+    let cluster = with_module("invoices", r#"{"banks":[]}"#);
+    let script = "client 0 events invoices | head -1; client 0 watch invoices/ --prefix --rev 1 | head -1; client 0 elect e --listen | true";
+    assert_eq!(sh(&cluster, script).succeeds().stdout.lines().count(), 2);
+}
