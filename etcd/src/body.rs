@@ -1,9 +1,11 @@
-//! Bodies that have one message. Those of requests are read within a bound on the memory of all of them.
+//! Bodies. Those of requests with one message are read within a bound on the memory of all of them.
 
 use bytes::{Bytes, BytesMut};
-use http::header::CONTENT_TYPE;
+use futures_util::stream::{BoxStream, StreamExt as _};
+use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use http::{HeaderValue, Response, StatusCode};
-use http_body_util::{BodyExt as _, Full};
+use http_body_util::{BodyExt as _, Full, StreamBody};
+use hyper::body::Frame;
 use std::time::Duration;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tonic::Status;
@@ -94,6 +96,21 @@ pub(crate) fn text_response(
     let mut response = Response::new(Body::new(Full::new(Bytes::from(text))));
     *response.status_mut() = code;
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+    response
+}
+
+/// A response whose parts have to reach the client at once.
+pub(crate) fn stream_response(
+    content_type: &'static str,
+    parts: BoxStream<'static, Bytes>,
+) -> Response<Body> {
+    let frames = parts.map(|it| Ok::<_, Status>(Frame::data(it))).fuse();
+    let mut response = Response::new(Body::new(StreamBody::new(frames)));
+    let headers = response.headers_mut();
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    // nginx would otherwise hold them back until its buffer is full.
+    headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
     response
 }
 

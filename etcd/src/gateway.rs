@@ -33,6 +33,8 @@ pub struct Options {
     pub other_urls: Vec<String>,
     /// A client's certificate must have one of these names, unless there are none.
     pub allowed_names: Vec<String>,
+    /// The origins of the web pages that may follow events, such as `https://app.example.com`.
+    pub allowed_origins: Vec<String>,
     /// Whether each write gets a line on standard error.
     pub logs_writes: bool,
     /// Whether serializable reads are stale reads.

@@ -1,16 +1,17 @@
 //! Maps each request that is admitted to its handler, and counts it.
 
 use futures_util::StreamExt as _;
-use http::header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE};
+use http::header::{
+    ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_ORIGIN, ALLOW, CONTENT_TYPE,
+};
 use http::request::Parts;
 use http::{HeaderName, HeaderValue, Request, Response, StatusCode, Version};
-use http_body_util::StreamBody;
-use hyper::body::Frame;
 use std::sync::Arc;
 use std::time::Instant;
 use tonic::body::Body;
 use tonic::{Code, Status};
 
+use crate::body::stream_response;
 use crate::caller::Caller;
 use crate::exchange::Exchange;
 use crate::gateway::Gateway;
@@ -33,7 +34,9 @@ pub(crate) async fn respond(
     caller: Arc<Caller>,
 ) -> Response<Body> {
     let (began, (head, mut body)) = (Instant::now(), request.into_parts());
-    let refusal = admission::refusal(&head, &caller, &gateway.options.allowed_names);
+    let refusal = admission::refusal(&gateway, &head, &caller);
+    let page =
+        admission::allowed_page(&gateway, &head).and_then(|it| HeaderValue::try_from(it).ok());
     if refusal.is_some() {
         gateway.budget.discard(std::mem::take(&mut body)).await;
     }
@@ -49,7 +52,21 @@ pub(crate) async fn respond(
             (None, Some(events)) => {
                 exchange.method = "events";
                 gateway.budget.discard(body).await;
-                events.await.map_or_else(own_response, |it| (event_response(&gateway, it), None))
+                // The stream ends when the gateway stops, and its client then resumes elsewhere.
+                let ending = |it: EventStream| {
+                    if routes.is_listing(&head) {
+                        it
+                    } else {
+                        it.take_until(gateway.stopping()).boxed()
+                    }
+                };
+                events.await.map_or_else(own_response, |it| {
+                    (stream_response("text/event-stream", ending(it)), None)
+                })
+            }
+            // A browser may ask whether it may send `Last-Event-ID`.
+            (None, None) if page.is_some() && head.method == http::Method::OPTIONS => {
+                (Response::default(), None)
             }
             (None, None) => {
                 own_response(serve_own(&gateway, routes, &head, body, &mut exchange).await)
@@ -67,6 +84,13 @@ pub(crate) async fn respond(
         (served.unwrap_or_else(|status| error_response(status, codec)), failure)
     };
     gateway.metrics.record(exchange.method, began, failure);
+    if let Some(origin) = page {
+        let resuming = HeaderValue::from_static("last-event-id");
+        response.headers_mut().extend([
+            (ACCESS_CONTROL_ALLOW_ORIGIN, origin),
+            (ACCESS_CONTROL_ALLOW_HEADERS, resuming),
+        ]);
+    }
     if let Some(Ok(mut position)) =
         exchange.position.get().map(|it| HeaderValue::try_from(position_text(*it)))
     {
@@ -167,17 +191,6 @@ async fn serve_own(
     } else {
         busy("the gateway has no memory for this response; ask for less, or later")
     }
-}
-
-/// The stream ends when the gateway stops, and its client then resumes elsewhere.
-fn event_response(gateway: &Gateway, events: EventStream) -> Response<Body> {
-    let frames = events.take_until(gateway.stopping()).map(|it| Ok::<_, Status>(Frame::data(it)));
-    let mut response = Response::new(Body::new(StreamBody::new(frames)));
-    let headers = [(CONTENT_TYPE, "text/event-stream"), (CACHE_CONTROL, "no-store")];
-    response
-        .headers_mut()
-        .extend(headers.map(|(name, value)| (name, HeaderValue::from_static(value))));
-    response
 }
 
 /// The response, and the gRPC code under which the metrics count its failure.

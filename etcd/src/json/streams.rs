@@ -2,10 +2,8 @@
 
 use bytes::{Bytes, BytesMut};
 use futures_util::stream::{self, StreamExt as _};
-use http::header::CONTENT_TYPE;
-use http::{HeaderValue, Response};
-use http_body_util::{BodyExt as _, StreamBody};
-use hyper::body::Frame;
+use http::Response;
+use http_body_util::BodyExt as _;
 use serde_json::{Value, json};
 use tonic::Status;
 use tonic::body::Body;
@@ -43,10 +41,10 @@ pub(crate) fn encode_stream<M: ToJson + Send + 'static>(messages: Messages<M>) -
             Err(status) => (last_line(&status), None),
         })
     });
-    let frames = lines.map(|line| Ok::<_, Status>(Frame::data(Bytes::from(format!("{line}\n")))));
-    let mut response = Response::new(Body::new(StreamBody::new(frames.fuse())));
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    response
+    crate::body::stream_response(
+        "application/json",
+        lines.map(|line| Bytes::from(format!("{line}\n"))).boxed(),
+    )
 }
 
 /// Has the fields of etcd 3.6 and those of its earlier releases.
@@ -101,6 +99,8 @@ impl Objects {
 mod tests {
     use super::*;
     use crate::messages::lease::LeaseName;
+    use http_body_util::StreamBody;
+    use hyper::body::Frame;
 
     /// Decodes a body that arrives in chunks of this size, and encodes its requests as responses.
     async fn echo(text: &str, chunk: usize) -> String {

@@ -35,6 +35,9 @@ pub(super) struct Gateway {
     /// Serves only certificates that have this common name or DNS name; may be repeated
     #[arg(long, value_name = "NAME", requires = "cert_file")]
     allowed_name: Vec<String>,
+    /// Lets the web pages of this origin follow events; may be repeated
+    #[arg(long, value_name = "ORIGIN", value_parser = parse_origin)]
+    allow_origin: Vec<String>,
     /// The URLs in the list of members, with commas: those of all gateways that clients may use [default: that of --listen]
     #[arg(long, value_name = "URL", value_delimiter = ',')]
     advertise_client_url: Vec<String>,
@@ -89,6 +92,7 @@ impl Gateway {
         let mut options = Options::default();
         options.other_urls = advertised.collect();
         options.allowed_names = self.allowed_name;
+        options.allowed_origins = self.allow_origin;
         options.namespace = self.namespace.unwrap_or_default().into_bytes();
         let (client, namespace) = (backend.control.clone(), options.namespace.clone());
         let check =
@@ -127,6 +131,22 @@ impl Gateway {
         tokio::join!(backend.calls.close(), backend.control.close());
         Ok(())
     }
+}
+
+/// An origin as browsers write it.
+fn parse_origin(text: &str) -> Result<String, &'static str> {
+    let origin = text.trim_end_matches('/').to_lowercase();
+    let (usual_port, host) = match origin.split_once("://") {
+        Some(("http", host)) => (":80", host),
+        Some(("https", host)) => (":443", host),
+        Some(_) | None => ("", ""),
+    };
+    if host.is_empty() || host.contains(['/', '*', ',', ' ']) || !host.is_ascii() {
+        return Err(
+            "expected a scheme and a host, as in https://app.example.com or http://localhost:3000",
+        );
+    }
+    Ok(origin.trim_end_matches(usual_port).to_owned())
 }
 
 /// etcd's ids have 64 bits.

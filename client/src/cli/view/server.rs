@@ -177,6 +177,8 @@ async fn guard(request: Request<Body>, next: Next) -> Response {
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     headers.insert(REFERRER_POLICY, HeaderValue::from_static("no-referrer"));
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    // nginx would otherwise hold the events back.
+    headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
     response
 }
 

@@ -20,21 +20,27 @@ export async function call(path, body) {
  * Returns a function that stops it.
  */
 export function listen(path, on, onLink) {
-  let source = null;
+  let source = null, retry = 0;
   // Browsers allow six connections to one address, and replicas take notes while a page listens. So a page in the
   // background closes its connection.
   const connect = () => {
+    clearTimeout(retry);
     source?.close();
     if (document.hidden) return;
     source = new EventSource(path);
     for (const name of Object.keys(on)) source.addEventListener(name, event => on[name](JSON.parse(event.data)));
     source.onopen = () => onLink(true);
-    source.onerror = () => onLink(false);
+    source.onerror = () => {
+      onLink(false);
+      // After an error status, such as a proxy's, the browser does not try again by itself.
+      if (source.readyState === EventSource.CLOSED) retry = setTimeout(connect, 3000);
+    };
   };
   document.addEventListener("visibilitychange", connect);
   connect();
   return () => {
     document.removeEventListener("visibilitychange", connect);
+    clearTimeout(retry);
     source?.close();
   };
 }

@@ -91,7 +91,8 @@ fn subscribe(organization: &Organization, after: &str) -> io::Result<BufReader<T
     // With HTTP/1.0 the response is not cut into chunks.
     write!(
         stream,
-        "GET /conclave/v1/applications/invoices/events?after={after} HTTP/1.0\r\nHost: {address}\r\n\r\n"
+        "GET /conclave/v1/applications/invoices/events?last=0 HTTP/1.0\r\nHost: {address}\r\nAccept: text/event-stream\r\n\
+         Last-Event-ID: {after}\r\n\r\n"
     )?;
     stream.set_nonblocking(true)?;
     Ok(BufReader::new(stream))
@@ -100,8 +101,8 @@ fn subscribe(organization: &Organization, after: &str) -> io::Result<BufReader<T
 /// The event in a line of the response, if it has one. An error has no id, and ends the stream.
 fn event(line: &str) -> Option<Value> {
     assert!(
-        !line.starts_with("HTTP/1.0 410"),
-        "a gateway cannot continue after an event that it has sent"
+        !["410", "429", "503"].iter().any(|status| line.starts_with(&format!("HTTP/1.0 {status}"))),
+        "an EventSource would give up at {line}"
     );
     let data: Value = line.strip_prefix("data: ")?.parse().expect("JSON");
     data["id"].is_string().then_some(data)
