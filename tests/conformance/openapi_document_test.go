@@ -37,7 +37,7 @@ func parseDocument(t *testing.T, text string) *document {
 	d := &document{schemas: jsonschema.NewCompiler(), unseen: map[string]bool{}}
 	require.NoError(t, json.Unmarshal([]byte(text), d))
 	// The document allows the fields of later releases. This release must send only those that it describes.
-	closed := strings.ReplaceAll(text, `"properties":`, `"additionalProperties": false, "properties":`)
+	closed := strings.ReplaceAll(text, "\"additionalProperties\": true,\n", `"additionalProperties": false,`)
 	require.NoError(t, d.schemas.AddResource("urn:openapi", parseJSON(t, closed)))
 	for _, methods := range d.Paths {
 		for _, operation := range methods {

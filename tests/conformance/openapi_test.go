@@ -103,7 +103,7 @@ func (a api) events() {
 	const assemble = "import sys, wasmtime; sys.stdout.buffer.write(wasmtime.wat2wasm(open('openapi/diary.wat').read()))"
 	module := filepath.Join(a.TempDir(), "diary.wasm")
 	write(a.T, module, succeeds(a.T, command(a.T, cluster.Installed("openapi/bin/python"), "-c", assemble)))
-	a.bank.Deploy("diary", module)
+	a.bank.Deploy("diary", module, "null")
 	const stored = "/applications/diary/events?follow=false"
 	a.post("/applications/diary/call", "null", "")
 	require.Regexp(a, `^id: 1-\w+\ndata: .*"kind":"called"`, a.get(stored+"&after=0", ""))

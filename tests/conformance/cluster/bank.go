@@ -20,8 +20,8 @@ func (c *Cluster) Quorum() int { return len(c.Replicas) - 1 }
 func (c *Cluster) Pass(votes int, proposal ...string) { c.pass(votes, proposal) }
 
 // Deploy deploys the module in this file under a name.
-func (c *Cluster) Deploy(name, module string) {
-	c.pass(len(c.Replicas), []string{"deploy", name, "1"}, "--module", module)
+func (c *Cluster) Deploy(name, module, setup string) {
+	c.pass(len(c.Replicas), []string{"deploy", name, "1", "--setup", setup}, "--module", module)
 }
 
 // pass is Pass with options that each voter gives.

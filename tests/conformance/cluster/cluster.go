@@ -119,7 +119,12 @@ func (c *Cluster) Gateway(options ...string) (url string, kill func()) {
 	if c.etcd != "" {
 		return c.etcd, func() {}
 	}
-	gateway := Spawn(c.t, program("conclave"), append([]string{"--home", c.Client(), "gateway", "--listen", "127.0.0.1:0"}, options...)...)
+	return c.GatewayAt("127.0.0.1:0", options...)
+}
+
+// GatewayAt is Gateway at a chosen address.
+func (c *Cluster) GatewayAt(address string, options ...string) (url string, kill func()) {
+	gateway := Spawn(c.t, program("conclave"), append([]string{"--home", c.Client(), "gateway", "--listen", address}, options...)...)
 	serving := regexp.MustCompile(`Serving .* (http://\S+)\n`)
 	gateway.Await(c.t, "the gateway's URL", func() bool { return serving.MatchString(gateway.Output()) })
 	return serving.FindStringSubmatch(gateway.Output())[1], gateway.Kill
