@@ -12,9 +12,11 @@ pub mod limits;
 mod meter;
 mod module;
 pub mod price;
+mod renumber;
 
 pub use check::BadModule;
 pub use module::{LoadError, Module, RuntimeError};
+pub use renumber::with_fixed_versions;
 
 use conclave_crypto::digest::Digest;
 use sha2::{Digest as _, Sha256};

@@ -1,14 +1,12 @@
 //! The steps in which the organizations deploy `examples/custody` by vote, and its rules then decide who gets a
 //! shipment.
 
+use conclave_client::ApplicationError;
 use conclave_client::cli::for_demo::{Cluster, check_receipt};
 use conclave_client::cli::output::Failure;
-use conclave_client::{ApplicationError, Client};
 use conclave_config::genesis;
-use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::applications::Failure as Reason;
 use serde_json::{Value, json};
-use std::time::{Duration, Instant};
 
 use super::commands::owner;
 use super::data::SHIPMENT;
@@ -25,17 +23,13 @@ const GIVER: usize = 0;
 pub(super) const TAKER: usize = 1;
 const THIEF: usize = 3;
 
-/// The longest wait for a new cluster to accept modules, and the time between two looks.
-const SWITCH_TIMEOUT: Duration = Duration::from_secs(60);
-const SWITCH_POLL: Duration = Duration::from_millis(100);
-
 impl Story {
     /// Lets one owner propose the module, and all others approve it.
     pub(super) async fn deploy(&mut self, cluster: &Cluster) -> Result<(), Failure> {
         self.stage
             .step(slides::DEPLOY, "The four owners vote the rules of custody into force")
             .await?;
-        until_owners_can_deploy(&cluster.clients[0]).await?;
+        cluster.until_owners_can_deploy().await?;
         let path = self.save("custody.wasm", MODULE)?;
         let (file, digest) = (path.to_string_lossy(), conclave_module::digest(MODULE).to_string());
         self.stage.say(&format!("SHA-256 of custody.wasm: {digest}"))?;
@@ -100,23 +94,4 @@ impl Story {
             &format!("{taker} accepts and holds it; receipts prove the handover and the refusal"),
         )
     }
-}
-
-/// A new cluster switches its version and names its owners by itself, in its first seconds.
-async fn until_owners_can_deploy(client: &Client) -> Result<(), Failure> {
-    let deadline = Instant::now() + SWITCH_TIMEOUT;
-    while Instant::now() < deadline {
-        if let Ok(it) = client.overview().await
-            && it.configuration.has(ClusterVersion::NEWEST)
-            && it
-                .configuration
-                .members
-                .iter()
-                .all(|voter| it.governance.owner_of(voter.id).is_some())
-        {
-            return Ok(());
-        }
-        tokio::time::sleep(SWITCH_POLL).await;
-    }
-    Err(wrong("the cluster has not switched its version and named its owners".to_owned()))
 }

@@ -11,6 +11,7 @@ use conclave_client_lib::client::Client;
 use conclave_config::home::client_config::ClientHome;
 use conclave_config::{Algorithm, ExitCode};
 use conclave_consensus::clients::frames::client_wire::NodeStatus;
+use conclave_consensus::common::version::ClusterVersion;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -208,6 +209,28 @@ impl Cluster {
             (all.len() == replicas && all.iter().all(ready)).then_some(all)
         })
         .await
+    }
+
+    /// Waits until a new cluster has switched its version and named its owners, which it does in its first seconds.
+    pub async fn until_owners_can_deploy(&self) -> Result<(), Failure> {
+        let deadline = Instant::now() + PATIENCE;
+        while Instant::now() < deadline {
+            if let Ok(it) = self.clients[0].overview().await
+                && it.configuration.has(ClusterVersion::NEWEST)
+                && it
+                    .configuration
+                    .members
+                    .iter()
+                    .all(|voter| it.governance.owner_of(voter.id).is_some())
+            {
+                return Ok(());
+            }
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
+        Err(Failure::new(
+            ExitCode::Error,
+            "the cluster has not switched its version and named its owners",
+        ))
     }
 
     /// The primary or leader, as a majority of the replicas name it. Where they propose in turn, this is the proposer

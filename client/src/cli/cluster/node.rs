@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
-use super::process::{Process, log_to};
+use super::process::{Process, isolated, log_to};
 use crate::cli::output::Failure;
 
 /// The longest wait for a replica to stop. It flushes its ledger, which takes far less.
@@ -47,7 +47,7 @@ pub fn as_replica(program: &mut Command, home: &Path, log: &Path) -> Result<(), 
 
 /// Runs `conclave-node` to its end.
 pub fn run_node(binary: &Path, arguments: &[&str]) -> Result<Output, Failure> {
-    Command::new(binary)
+    isolated(binary)
         .args(arguments)
         .stdin(Stdio::null())
         .output()
@@ -94,7 +94,7 @@ impl Node {
     }
 
     pub fn start(&mut self) -> Result<(), Failure> {
-        let mut program = Command::new(&self.binary);
+        let mut program = isolated(&self.binary);
         as_replica(&mut program, &self.home, &self.log)?;
         self.process = Some(Process::start(program.args(&self.arguments))?);
         Ok(())

@@ -49,6 +49,17 @@ impl Drop for Process {
     }
 }
 
+/// A command that does not inherit Conclave's variables, which may name the home, the data or the addresses of a real replica.
+pub(in crate::cli) fn isolated(program: &Path) -> Command {
+    let mut command = Command::new(program);
+    for (name, _) in
+        std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"CONCLAVE_"))
+    {
+        command.env_remove(name);
+    }
+    command
+}
+
 /// Lets a command append its standard output and error to a file.
 pub fn log_to(command: &mut Command, log: &Path) -> Result<(), Failure> {
     let open = || {

@@ -3,6 +3,7 @@
 use conclave_config::ExitCode;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::{env, fs, io};
 
 use super::cache::Cache;
@@ -50,32 +51,54 @@ pub(super) fn serve_sandbox(name: &str, version: u32, path: &Path) -> Result<(),
     )
 }
 
-fn compile(project: &Path, is_quiet: bool) -> Result<Built, Failure> {
-    if !project.join("Cargo.toml").is_file() {
-        let project = project.display();
-        return Err(Failure::invalid(format!(
-            "{project} has no Cargo.toml; `conclave application new` makes a project"
-        )));
+/// Runs cargo for a project's module.
+pub(super) struct Cargo<'a> {
+    rust: Toolchain<'a>,
+    packages: Vec<Value>,
+    flags: Vec<String>,
+}
+
+impl<'a> Cargo<'a> {
+    pub(super) fn of(project: &'a Path) -> Result<Self, Failure> {
+        if !project.join("Cargo.toml").is_file() {
+            let project = project.display();
+            return Err(Failure::invalid(format!(
+                "{project} has no Cargo.toml; `conclave application new` makes a project"
+            )));
+        }
+        let rust = Toolchain::of(project)?;
+        let libraries =
+            output(rust.tool("rustc").args(["--print", "target-libdir", "--target", TARGET]))?;
+        if !Path::new(&libraries).is_dir() {
+            let message =
+                format!("Rust lacks its WebAssembly target; run: rustup target add {TARGET}");
+            return Err(Failure::new(ExitCode::Error, message));
+        }
+        let metadata = rust.metadata(&["--filter-platform", TARGET])?;
+        let packages = metadata["packages"].as_array().cloned().unwrap_or_default();
+        let mut flags = vec![format!("-Clink-arg=-zstack-size={STACK_BYTES}")];
+        flags.extend(neutral_paths(&rust, &packages)?);
+        Ok(Self { rust, packages, flags })
     }
-    let rust = Toolchain::of(project)?;
-    let libraries =
-        output(rust.tool("rustc").args(["--print", "target-libdir", "--target", TARGET]))?;
-    if !Path::new(&libraries).is_dir() {
-        let message = format!("Rust lacks its WebAssembly target; run: rustup target add {TARGET}");
-        return Err(Failure::new(ExitCode::Error, message));
-    }
-    let metadata = rust.metadata(&["--filter-platform", TARGET])?;
-    let packages = metadata["packages"].as_array().map_or(&[][..], Vec::as_slice);
-    let mut flags = vec![format!("-Clink-arg=-zstack-size={STACK_BYTES}")];
-    flags.extend(neutral_paths(&rust, packages)?);
-    let cache = Cache::open()?;
-    let cargo = |command| {
-        let mut cargo = rust.tool("cargo");
-        cargo.args([command, "--release", "--target", TARGET]);
-        cargo.env("CARGO_TARGET_DIR", cache.path()).env("CARGO_BUILD_BUILD_DIR", cache.path());
-        cargo.env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f")).env("CARGO_INCREMENTAL", "0");
+
+    /// The command that builds in this directory, and prints the messages for [`module_in`].
+    pub(super) fn build(&self, directory: &Path) -> Command {
+        let mut cargo = self.command("build", directory);
+        cargo.arg("--message-format=json-render-diagnostics");
         cargo
-    };
+    }
+
+    fn command(&self, name: &str, directory: &Path) -> Command {
+        let mut cargo = self.rust.tool("cargo");
+        cargo.args([name, "--release", "--target", TARGET]);
+        cargo.env("CARGO_TARGET_DIR", directory).env("CARGO_BUILD_BUILD_DIR", directory);
+        cargo.env("CARGO_ENCODED_RUSTFLAGS", self.flags.join("\x1f")).env("CARGO_INCREMENTAL", "0");
+        cargo
+    }
+}
+
+fn compile(project: &Path, is_quiet: bool) -> Result<Built, Failure> {
+    let (cargo, cache) = (Cargo::of(project)?, Cache::open()?);
     // Cargo judges a project's files by their times, which an archive can set. Only the packages that it has fetched never change.
     let home = env::var_os("CARGO_HOME")
         .map(PathBuf::from)
@@ -84,13 +107,26 @@ fn compile(project: &Path, is_quiet: bool) -> Result<Built, Failure> {
         directory_of(it).zip(home.as_ref()).is_some_and(|(it, home)| it.starts_with(home))
     };
     let is_own = |it: &&Value| it["source"].is_null() || !is_fetched(it);
-    let own = packages.iter().filter(is_own).filter_map(|it| it["name"].as_str());
-    output(cargo("clean").arg("--quiet").args(own.flat_map(|name| ["--package", name])))?;
-    let messages = output(
-        cargo("build")
-            .arg("--message-format=json-render-diagnostics")
-            .args(is_quiet.then_some("--quiet")),
+    let own = cargo.packages.iter().filter(is_own).filter_map(|it| it["name"].as_str());
+    output(
+        cargo
+            .command("clean", cache.path())
+            .arg("--quiet")
+            .args(own.flat_map(|name| ["--package", name])),
     )?;
+    let module =
+        module_in(&output(cargo.build(cache.path()).args(is_quiet.then_some("--quiet")))?)?;
+    let name = module.file_name().unwrap_or_default().to_string_lossy();
+    let file = name.strip_prefix("module-").unwrap_or(&name).to_owned();
+    Ok(Built {
+        file,
+        bytes: read(&module)?,
+        compiler: output(cargo.rust.tool("rustc").arg("--version"))?,
+    })
+}
+
+/// The module's file, as cargo's messages name it.
+pub(super) fn module_in(messages: &str) -> Result<PathBuf, Failure> {
     let program = |line| {
         Some(PathBuf::from(serde_json::from_str::<Value>(line).ok()?["executable"].as_str()?))
     };
@@ -98,13 +134,7 @@ fn compile(project: &Path, is_quiet: bool) -> Result<Built, Failure> {
         Vec::from_iter(messages.lines().filter_map(program)).try_into().map_err(|_| {
             Failure::invalid("the project needs exactly one program, whose main.rs uses `module!`")
         })?;
-    let name = module.file_name().unwrap_or_default().to_string_lossy();
-    let file = name.strip_prefix("module-").unwrap_or(&name).to_owned();
-    Ok(Built {
-        file,
-        bytes: read(&module)?,
-        compiler: output(rust.tool("rustc").arg("--version"))?,
-    })
+    Ok(module)
 }
 
 /// Flags that keep this machine's directories out of the messages of panics.
@@ -127,6 +157,6 @@ fn directory_of(package: &Value) -> Option<&Path> {
     Path::new(package["manifest_path"].as_str()?).parent()
 }
 
-fn read(path: &Path) -> Result<Vec<u8>, Failure> {
+pub(super) fn read(path: &Path) -> Result<Vec<u8>, Failure> {
     fs::read(path).map_err(|error| Failure::file("read", path, &error))
 }

@@ -1,7 +1,8 @@
-//! `conclave application new` and `build`, which need no cluster.
+//! `conclave application new`, `dev` and `build`, which need no existing cluster.
 
 mod build;
 mod cache;
+mod dev;
 mod new;
 mod toolchain;
 
@@ -26,6 +27,8 @@ enum Action {
         /// The name of the application, and of its new directory
         name: String,
     },
+    /// Runs a project on a throwaway cluster, and upgrades it whenever its source changes
+    Dev(dev::Dev),
     /// Builds a project as a module, checks it, and writes NAME.wasm into the current directory
     Build {
         /// The project
@@ -49,6 +52,7 @@ impl Project {
     pub(super) fn run(self, common: &Common) -> Result<ExitCode, Failure> {
         match self.action {
             Action::New { name } => new::create(&name)?,
+            Action::Dev(dev) => return common.serve(dev.run()),
             Action::Build { directory } => build::build(&directory, common.format(Format::Simple))?,
             Action::Sandbox { name, number, path } => build::serve_sandbox(&name, number, &path)?,
         }

@@ -1,0 +1,96 @@
+//! Shows the calls in each new block, with their results, writes and events.
+
+use conclave_client_lib::browse::{BlockRequest, Browser};
+use conclave_client_lib::client::Client;
+use conclave_client_lib::events::EventRecord;
+use conclave_client_lib::text::printable_start;
+use conclave_consensus::common::message::RequestBody;
+use conclave_consensus::common::outcome::Outcome;
+use conclave_consensus::common::types::Sequence;
+use conclave_consensus::common::wire;
+use conclave_consensus::execution::applications::{
+    Answer, EventHead, Failure as Reason, Request, Write,
+};
+use std::time::Duration;
+
+use super::say;
+use crate::cli::output::Failure;
+
+/// The pause while there is no new block.
+const POLL: Duration = Duration::from_millis(200);
+
+/// The most characters of an input, a reply or a value.
+const CHARACTERS_MAX: usize = 200;
+
+/// The most writes, and the most events, that are shown of one run.
+const LINES_MAX: usize = 8;
+
+/// Runs until the output fails.
+pub(super) async fn show_calls(clients: &[Client]) -> Result<(), Failure> {
+    let (mut browser, mut height) = (Browser::open(&clients[0]).await?, Sequence(1));
+    loop {
+        let Ok(block) = browser.block(height, 0, u32::MAX).await else {
+            tokio::time::sleep(POLL).await;
+            continue;
+        };
+        for request in &block.requests {
+            show_call(clients, request).await?;
+        }
+        height = height.next();
+    }
+}
+
+async fn show_call(
+    clients: &[Client],
+    BlockRequest { author, request, result, .. }: &BlockRequest,
+) -> Result<(), Failure> {
+    let RequestBody::Submit { operations, .. } = &request.request().body else { return Ok(()) };
+    let Ok(Outcome::Executed(result)) = wire::decode(result, wire::FRAME_BYTES_MAX) else {
+        return Ok(());
+    };
+    let Some((call, answer)) = Request::decode(operations).zip(Answer::decode(&result)) else {
+        return Ok(());
+    };
+    let Request { kind, application, json } = call.without_key().unwrap_or(call);
+    // The message of a panic comes from a dry run, which needs the same caller.
+    let caller = clients.iter().find(|it| it.key() == author.client).unwrap_or(&clients[0]);
+    let outcome = match &answer.reply {
+        Ok(reply) => shortened(reply),
+        // The client sends such a call again.
+        Err(Reason::Busy) => return Ok(()),
+        Err(failure) => caller.refusal_in_words(failure, kind, application, json).await,
+    };
+    let organization = author.organization.as_ref().map_or("?", |(name, _)| name);
+    say(&format!("{organization} {} -> {outcome}", shortened(json)))?;
+    show_writes(application, &answer.writes)
+}
+
+/// Shows the rows that a run has changed, and its events.
+pub(super) fn show_writes(application: &str, writes: &[Write]) -> Result<(), Failure> {
+    let (prefix, mut rows, mut events) = (format!("{application}.events/"), Vec::new(), Vec::new());
+    let text = |bytes| shortened(&String::from_utf8_lossy(bytes));
+    for Write { key, put } in writes.iter().filter(|it| it.key[..] != EventHead::key(&prefix)[..]) {
+        match (key.starts_with(prefix.as_bytes()), put) {
+            (false, Some((_, value))) => {
+                rows.push(format!("  put    {} {}", text(key), text(value)))
+            }
+            (false, None) => rows.push(format!("  delete {}", text(key))),
+            (true, Some((_, value))) => events.extend(
+                EventRecord::decode(value)
+                    .map(|(_, it)| format!("  event  {} {}", it.kind, shortened(&it.data))),
+            ),
+            (true, None) => {}
+        }
+    }
+    for lines in [rows, events] {
+        lines.iter().take(LINES_MAX).try_for_each(|it| say(it))?;
+        if lines.len() > LINES_MAX {
+            say(&format!("  and {} more", lines.len() - LINES_MAX))?;
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn shortened(text: &str) -> String {
+    printable_start(text, CHARACTERS_MAX)
+}

@@ -1,0 +1,145 @@
+//! `conclave application dev`: a throwaway cluster that always runs the project as it was last saved.
+
+mod deployer;
+mod feed;
+mod source;
+
+use clap::Args;
+use conclave_config::{ExitCode, shell_word};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::path::PathBuf;
+use std::time::Instant;
+use tokio::signal::unix::{SignalKind, signal};
+
+use crate::cli::cluster::node::{node_binary, own_binary};
+use crate::cli::cluster::process::{Process, isolated, log_to};
+use crate::cli::cluster::{Cluster, Shape};
+use crate::cli::output::{Failure, note, print};
+use crate::cli::view::Page;
+use deployer::Deployer;
+use source::Source;
+
+const ORGANIZATIONS: [&str; 4] = ["acme", "globex", "initech", "umbrella"];
+
+/// Arguments of `application dev`.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+The first deployment gets the project's dev/setup.json as its setup, and each later one dev/upgrade.json, if that exists. The rows \
+stay until you end this command.")]
+pub(super) struct Dev {
+    /// The project, in Rust or AssemblyScript
+    #[arg(default_value = ".", value_name = "DIR")]
+    directory: PathBuf,
+    /// The port of the console; the gateways take the next four. With 0, all take free ones
+    #[arg(long, default_value_t = 8400, value_parser = clap::value_parser!(u16).range(..=65531))]
+    port: u16,
+    /// Upgrades without trying the module on the stored rows first
+    #[arg(long)]
+    force: bool,
+}
+
+impl Dev {
+    /// Runs until it is dropped, which ends its processes and removes its files.
+    pub(super) async fn run(self) -> Result<ExitCode, Failure> {
+        let failed = |error| Failure::new(ExitCode::Io, format!("cannot start: {error}"));
+        let mut hangup = signal(SignalKind::hangup()).map_err(failed)?;
+        let scratch = tempfile::Builder::new().prefix("conclave-dev-").tempdir().map_err(failed)?;
+        let source = Source::open(&self.directory, scratch.path())?;
+        let addresses = self.addresses()?;
+        let console = Page::bind(addresses[0]).await?;
+        let count = ORGANIZATIONS.len();
+        let shape = Shape {
+            name: "dev",
+            replicas: count,
+            clients: count,
+            organizations: &ORGANIZATIONS,
+            receipts: true,
+            ..Shape::default()
+        };
+        let mut cluster = Cluster::start(&node_binary()?, scratch.path(), &shape)?;
+        cluster.all_caught_up("the cluster to start").await?;
+        cluster.until_owners_can_deploy().await?;
+        let gateways = addresses[1..]
+            .iter()
+            .enumerate()
+            .map(|(id, address)| start_gateway(&cluster, id, *address));
+        let _gateways = gateways.collect::<Result<Vec<_>, _>>()?;
+        let (owners, genesis) = (cluster.genesis.with_file_name("nodeN/owner"), &cluster.genesis);
+        say(&format!(
+            "owners    {}\ngenesis   {}\nconsole   {}",
+            owners.display(),
+            genesis.display(),
+            console.url()
+        ))?;
+        let deployer = Deployer::new(&cluster, &self.directory, self.force)?;
+        tokio::select! {
+            ended = upgrade_on_changes(source, deployer) => ended?,
+            ended = feed::show_calls(&cluster.clients) => ended?,
+            ended = console.serve(cluster.clients[0].clone(), None) => ended?,
+            _ = hangup.recv() => {}
+        }
+        Ok(ExitCode::Ok)
+    }
+
+    /// Free addresses for the console and the gateways.
+    fn addresses(&self) -> Result<Vec<SocketAddr>, Failure> {
+        let bind = |offset| {
+            let port = if self.port == 0 { 0 } else { self.port + offset };
+            let bound = TcpListener::bind((Ipv4Addr::LOCALHOST, port))
+                .and_then(|it| Ok((it.local_addr()?, it)));
+            bound.map_err(|error| {
+                Failure::new(
+                    ExitCode::Io,
+                    format!("cannot listen on port {port}: {error}; choose others with --port"),
+                )
+            })
+        };
+        let bound = (0..=ORGANIZATIONS.len() as u16).map(bind).collect::<Result<Vec<_>, _>>()?;
+        Ok(bound.into_iter().map(|(address, _)| address).collect())
+    }
+}
+
+fn start_gateway(cluster: &Cluster, id: usize, address: SocketAddr) -> Result<Process, Failure> {
+    let home = cluster.genesis.with_file_name(format!("client{id}"));
+    let mut command = isolated(&own_binary()?);
+    command
+        .args([
+            "gateway",
+            "--allow-calls",
+            "--stop-on-eof",
+            "--listen",
+            &address.to_string(),
+            "--home",
+        ])
+        .arg(&home);
+    log_to(&mut command, &home.with_extension("log"))?;
+    say(&format!(
+        "{:9} http://{address}/conclave/v1   conclave --home {}",
+        ORGANIZATIONS[id],
+        shell_word(&home)
+    ))?;
+    Process::start(&mut command)
+}
+
+async fn upgrade_on_changes(mut source: Source, mut deployer: Deployer) -> Result<(), Failure> {
+    loop {
+        source.changed().await;
+        say("building")?;
+        let upgrade = async {
+            let began = Instant::now();
+            let module = source.build().await?;
+            let built = Instant::now();
+            let outcome = deployer.deploy(&module).await?;
+            let [build, rest] = [built - began, built.elapsed()].map(|it| it.as_secs_f32());
+            say(&format!("{outcome} (build {build:.1} s, deployment {rest:.1} s)"))
+        };
+        if let Err(failure) = upgrade.await {
+            note(&format!("error: {failure}"));
+            say("nothing was deployed; waiting for the next change")?;
+        }
+    }
+}
+
+fn say(lines: &str) -> Result<(), Failure> {
+    print(format!("{lines}\n").as_bytes())
+}
