@@ -14,7 +14,8 @@ use conclave_consensus::execution::applications::{
 use std::time::Duration;
 
 use super::say;
-use crate::cli::output::Failure;
+use crate::cli::cluster::Cluster;
+use crate::cli::output::{Failure, warn};
 
 /// The pause while there is no new block.
 const POLL: Duration = Duration::from_millis(200);
@@ -26,17 +27,23 @@ const CHARACTERS_MAX: usize = 200;
 const LINES_MAX: usize = 8;
 
 /// Runs until the output fails.
-pub(super) async fn show_calls(clients: &[Client]) -> Result<(), Failure> {
-    let (mut browser, mut height) = (Browser::open(&clients[0]).await?, Sequence(1));
+pub(super) async fn show_calls(cluster: &Cluster) -> Result<(), Failure> {
+    let (clients, mut shown) = (&cluster.clients, Sequence(0));
     loop {
-        let Ok(block) = browser.block(height, 0, u32::MAX).await else {
-            tokio::time::sleep(POLL).await;
-            continue;
-        };
-        for request in &block.requests {
-            show_call(clients, request).await?;
+        let executed = cluster.status().await?.iter().flatten().map(|it| it.height).min();
+        while Some(shown) < executed {
+            shown = shown.next();
+            // A browser remembers what the replicas lacked, so each block gets a new one.
+            let block = async { Browser::open(&clients[0]).await?.block(shown, 0, u32::MAX).await };
+            let requests = block.await.map(|it| it.requests);
+            for request in requests
+                .inspect_err(|error| warn(&format!("block {shown} is not shown: {error}")))
+                .unwrap_or_default()
+            {
+                show_call(clients, &request).await?;
+            }
         }
-        height = height.next();
+        tokio::time::sleep(POLL).await;
     }
 }
 

@@ -74,7 +74,7 @@ impl Dev {
         let deployer = Deployer::new(&cluster, &self.directory, self.force)?;
         tokio::select! {
             ended = upgrade_on_changes(source, deployer) => ended?,
-            ended = feed::show_calls(&cluster.clients) => ended?,
+            ended = feed::show_calls(&cluster) => ended?,
             ended = console.serve(cluster.clients[0].clone(), None) => ended?,
             _ = hangup.recv() => {}
         }
