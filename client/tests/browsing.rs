@@ -191,10 +191,9 @@ fn versions_that_no_replica_supplies_are_named_and_the_command_fails() {
     });
     let output = run(&cluster, &["history", "k", "-w", "json"]);
     assert_eq!((output.status.code(), &json(&output)["missing"]["newest"]), (Some(1), &json!(3)));
-    assert_eq!(
-        stderr(&output),
-        "error: versions 1 to 3 are missing: each of replicas 0, 1, 2, 3 has not indexed its older blocks yet\n"
-    );
+    let message = "versions 1 to 3 are missing: each of replicas 0, 1, 2, 3 has not indexed its older blocks yet";
+    let json = json!({"error": "other", "exit_code": 1, "message": message});
+    assert_eq!(stderr(&output), format!("error: {message}\n{json}\n"));
 }
 
 #[test]
