@@ -153,6 +153,3 @@ func (e etcdctl) awaitKeys(prefix string, count int) {
 		return len(strings.Fields(e.run("get --prefix --keys-only "+prefix))) == count
 	})
 }
-
-// words joins the lines of an output with single spaces.
-func words(output string) string { return strings.Join(strings.Fields(output), " ") }

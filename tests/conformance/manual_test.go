@@ -34,3 +34,6 @@ func read(t *testing.T, path string) string {
 func write(t *testing.T, path, text string) {
 	require.NoError(t, os.WriteFile(path, []byte(text), 0o600))
 }
+
+// words joins the lines of an output with single spaces.
+func words(output string) string { return strings.Join(strings.Fields(output), " ") }
