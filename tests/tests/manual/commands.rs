@@ -94,7 +94,8 @@ fn options_in_help(help: &str) -> Options {
     let usage = help.lines().find(|line| line.starts_with("Usage:")).expect("a line of usage");
     let (_, list) = help.split_once("\nOptions:\n").expect("a list of options");
     let mut descriptions: Vec<(&str, String)> = Vec::new();
-    for line in list.lines().take_while(|line| line.is_empty() || line.starts_with(' ')) {
+    let lines = list.lines().filter(|line| *line != "Global options:");
+    for line in lines.take_while(|line| line.is_empty() || line.starts_with(' ')) {
         // An option is indented by two spaces if it has a short form, and by six if not. Descriptions are further in.
         if line.starts_with("  -") || line.starts_with("      --") {
             descriptions.push((long_option(line).expect("a long form"), String::new()));
