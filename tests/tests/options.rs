@@ -5,13 +5,14 @@ use clap::{Arg, Command};
 use std::collections::BTreeSet;
 
 /// One of these suits each argument that does not list its values.
-const SAMPLES: [&str; 11] = [
+const SAMPLES: [&str; 12] = [
     "2",
     "0",
     "quorum",
     "2s",
     "0.5",
     "127.0.0.1:2",
+    "http://localhost:2",
     "tab",
     "utf-8",
     "pbft",
