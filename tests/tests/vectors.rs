@@ -43,9 +43,17 @@ fn each_vector_gets_its_verdict_and_the_valid_ones_pin_each_other() {
             assert_eq!(facts, expected, "{file}");
         } else {
             let refused = outcome.exits(1).says(&[expected["reason"].as_str().expect("a reason")]);
-            assert_eq!(refused.stderr.lines().count(), 1, "{file}");
+            assert_one_sentence(&refused.stderr);
         }
     }
+}
+
+/// With `-w json` the sentence is followed by itself as JSON, and by nothing else.
+#[track_caller]
+fn assert_one_sentence(stderr: &str) {
+    let (sentence, json) = stderr.split_once('\n').expect("two lines");
+    let json: serde_json::Value = json.parse().expect(stderr);
+    assert_eq!(sentence.strip_prefix("error: "), Some(json["message"].as_str().expect("a text")));
 }
 
 #[test]
@@ -84,7 +92,7 @@ fn each_token_gets_its_verdict() {
         });
         let outcome = command::run(&binaries::conclave(), words);
         if let Some(reason) = expected["reason"].as_str() {
-            assert_eq!(outcome.exits(1).says(&[reason]).stderr.lines().count(), 1, "{arguments}");
+            assert_one_sentence(&outcome.exits(1).says(&[reason]).stderr);
         } else {
             assert_eq!(outcome.succeeds().json(), expected, "{arguments}");
         }
@@ -99,7 +107,7 @@ fn each_disclosure_gets_its_verdict() {
         let words = ["receipt", "verify", &path, "--genesis", &genesis, "-w", "json"];
         let outcome = command::run(&binaries::conclave(), words);
         if let Some(reason) = expected["reason"].as_str() {
-            assert_eq!(outcome.exits(1).says(&[reason]).stderr.lines().count(), 1, "{file}");
+            assert_one_sentence(&outcome.exits(1).says(&[reason]).stderr);
         } else {
             assert_eq!(outcome.succeeds().json()["disclosed"], expected["disclosed"], "{file}");
         }
