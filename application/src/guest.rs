@@ -53,7 +53,7 @@ fn try_tables<A: Application>(state: &mut State<'_>, input: &str) -> Result<Stri
     let (setup, rows): (String, Vec<_>) =
         serde_json::from_str(input).map_err(|_| Fault::Malformed)?;
     deploy::<A>(state, &setup)?;
-    Ok(trial::reply(state, &rows)?)
+    Ok(trial::reply(&rows)?)
 }
 
 #[inline(never)]

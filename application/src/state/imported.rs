@@ -3,15 +3,10 @@
 use super::Row;
 use crate::Refused;
 use crate::interface::number;
-use crate::table::trial::AnyTable;
 use std::marker::PhantomData;
 
 #[derive(Default)]
-pub(crate) struct Store<'a> {
-    /// The tables that this run has reindexed.
-    pub(crate) tables: Vec<Box<dyn AnyTable>>,
-    rows: PhantomData<&'a ()>,
-}
+pub(crate) struct Store<'a>(PhantomData<&'a ()>);
 
 impl Store<'_> {
     pub(super) fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Refused> {

@@ -31,7 +31,7 @@ impl<T: Json> Table<T> {
     /// When a row is not a `T`, or no fuel is left.
     pub fn reindex(&self, state: &mut State<'_>, mut limit: usize) -> Result<bool, Refused> {
         #[cfg(target_arch = "wasm32")]
-        state.0.tables.push(Box::new(Self { ..*self }));
+        super::trial::note(self);
         let mut progress = self.progress(state)?;
         let is_declared = |name: &String| self.indexes.iter().any(|(index, _)| index == name);
         for list in [&mut progress.built, &mut progress.building] {

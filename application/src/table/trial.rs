@@ -2,22 +2,33 @@
 
 use super::Table;
 use crate::state::decode;
-use crate::{Json, Refused, State};
+use crate::{Json, Refused};
+use std::cell::RefCell;
 
 /// A row's JSON, and the keys of its entries in the indexes.
 type Rewritten = (String, Vec<String>);
 
 /// A [`Table`] without the type of its rows.
-pub(crate) trait AnyTable {
+trait AnyTable {
     fn name(&self) -> &'static str;
 
     /// `None` if the key is not that of a row of this table.
     fn rewrite(&self, key: &str, json: &str) -> Option<Result<Rewritten, Refused>>;
 }
 
+thread_local! {
+    /// Each run has a fresh instance, and so begins without any.
+    static REINDEXED: RefCell<Vec<Box<dyn AnyTable>>> = const { RefCell::new(Vec::new()) };
+}
+
+/// Notes that this run reindexes a table.
+pub(super) fn note<T: Json>(table: &Table<T>) {
+    REINDEXED.with_borrow_mut(|tables| tables.push(Box::new(Table { ..*table })));
+}
+
 /// The names of the tables that this run has reindexed, and what they make of these keys and values, as JSON.
-pub(crate) fn reply(state: &State<'_>, rows: &[(String, String)]) -> Result<String, Refused> {
-    let tables = &state.0.tables;
+pub(crate) fn reply(rows: &[(String, String)]) -> Result<String, Refused> {
+    let tables = REINDEXED.take();
     // A migration may reindex a table first with its old type.
     let rewritten = rows
         .iter()

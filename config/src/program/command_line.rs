@@ -59,3 +59,16 @@ pub fn without_empty_variables(command: clap::Command) -> clap::Command {
         _ => argument,
     })
 }
+
+/// The parser of an option whose output has to be on a disk, such as a directory or a private key.
+#[must_use]
+pub fn on_disk() -> impl clap::builder::TypedValueParser<Value = PathBuf> {
+    use clap::builder::{PathBufValueParser, TypedValueParser as _};
+    PathBufValueParser::new().try_map(|path| {
+        if path.as_os_str() == "-" {
+            Err("this cannot go to standard output; give a path")
+        } else {
+            Ok(path)
+        }
+    })
+}

@@ -10,6 +10,7 @@ use std::path::Path;
 const STANDARD_OUTPUT: [&str; 4] = ["-", "/dev/stdout", "/dev/fd/1", "/proc/self/fd/1"];
 
 /// The place to which a command writes what it makes.
+#[doc(hidden)]
 #[derive(Debug)]
 pub enum Destination<F> {
     /// Standard output, where the command must then print nothing else.
@@ -61,18 +62,4 @@ pub fn open_input(path: &Path) -> io::Result<File> {
         return io::stdin().as_fd().try_clone_to_owned().map(File::from);
     }
     File::open(path)
-}
-
-/// The parser of an option whose output has to be on a disk, such as a directory or a private key.
-#[cfg(feature = "cli")]
-#[must_use]
-pub fn on_disk() -> impl clap::builder::TypedValueParser<Value = std::path::PathBuf> {
-    use clap::builder::{PathBufValueParser, TypedValueParser as _};
-    PathBufValueParser::new().try_map(|path| {
-        if path.as_os_str() == "-" {
-            Err("this cannot go to standard output; give a path")
-        } else {
-            Ok(path)
-        }
-    })
 }

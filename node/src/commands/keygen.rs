@@ -2,7 +2,7 @@
 
 use super::CommandError;
 use conclave_config::client_key;
-use conclave_config::program::streams::on_disk;
+use conclave_config::program::command_line::on_disk;
 use conclave_crypto::{PublicKey, SecretKey};
 use std::io::Write as _;
 use std::path::PathBuf;

@@ -1,7 +1,7 @@
 //! `conclave-node testnet`: a whole cluster in one directory.
 
 use super::{CommandError, cluster_version, create_journal, warn_of};
-use conclave_config::program::streams::on_disk;
+use conclave_config::program::command_line::on_disk;
 use conclave_config::testnet::volumes::{self, Founded};
 use conclave_config::testnet::{TestnetOptions, testnet_with};
 use conclave_config::{Address, AddressError, Algorithm, shell_word};

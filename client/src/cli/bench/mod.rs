@@ -19,7 +19,7 @@ use clap::Args;
 use conclave_client_lib::client::Client;
 use conclave_client_lib::text::parse_duration;
 use conclave_config::ExitCode;
-use conclave_config::program::streams::on_disk;
+use conclave_config::program::command_line::on_disk;
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::common::message::REQUEST_WINDOW;
 use std::path::PathBuf;

@@ -6,7 +6,7 @@ use conclave_config::genesis::settings::limits;
 use conclave_config::genesis::warnings::warnings;
 use conclave_config::home::first_homes;
 use conclave_config::home::members_file::MembersFile;
-use conclave_config::program::streams::on_disk;
+use conclave_config::program::command_line::on_disk;
 use conclave_config::{Algorithm, ExitCode};
 use serde_json::json;
 use std::path::PathBuf;

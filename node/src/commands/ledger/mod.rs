@@ -26,7 +26,7 @@ pub(super) use verify::fault_of;
 use super::CommandError;
 use crate::storage::{Kind, OpenError, RocksStorage, SharedResources, holder};
 use conclave_config::home::node_config::NodeConfig;
-use conclave_config::program::streams::on_disk;
+use conclave_config::program::command_line::on_disk;
 use conclave_config::{ConfigError, ExitCode, Protocol, genesis};
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::types::{ReplicaId, Sequence};

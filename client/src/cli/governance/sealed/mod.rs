@@ -11,7 +11,7 @@ use conclave_client_lib::client::Client;
 use conclave_client_lib::sealing::HandedOut;
 use conclave_config::client_key::Passphrase;
 use conclave_config::home::{encryption_keys, recipient_file, seals_file};
-use conclave_config::program::streams::on_disk;
+use conclave_config::program::command_line::on_disk;
 use conclave_config::{ExitCode, shell_word};
 use conclave_crypto::Digest;
 use serde_json::json;
