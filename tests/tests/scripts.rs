@@ -1,4 +1,4 @@
-//! What a shell script needs: one payment, the kind of a failure, exact bytes, its own encoding, and pipes.
+//! A shell script pays once, learns why a command failed, and passes exact bytes and UTF-16 through pipes.
 
 use crate::sealed::sh;
 use conclave_tests::{Cluster, Outcome, Setup};

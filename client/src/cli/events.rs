@@ -66,7 +66,7 @@ pub(super) async fn start(
     client.id_before_last(name, count.into()).await.map(Some)
 }
 
-/// Begins a stream. One that wants only the `last` events does not miss those that stayed in an earlier cluster.
+/// Begins a stream. With `last`, it is not an error that older events stayed in an earlier cluster.
 pub(super) async fn open(
     client: &Client,
     name: &str,
