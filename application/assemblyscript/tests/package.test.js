@@ -118,7 +118,7 @@ test("the example of the manual builds in an empty folder and runs", () => {
   const page = readFileSync("../../docs/use/assemblyscript.md", "utf8");
   const [install, source, build] = [...page.matchAll(/^```\w+\n(.*?)^```/gms)].map((it) => it[1]);
   writeFileSync(join(scratch, "quota.ts"), source);
-  const env = { ...process.env, CONCLAVE_SOURCE: resolve("../..") };
+  const env = { ...process.env, REPOSITORY: resolve("../..") };
   execFileSync("bash", ["-euc", install + build], { cwd: scratch, env });
   const [quota, context] = [load("quota.wasm"), { name: "quota", rows: {} }];
   equal(run(quota, DEPLOY, "100", context), "null");
