@@ -1,3 +1,4 @@
+import java.nio.file.Files;
 import java.util.List;
 import java.util.Map;
 import org.openapitools.client.ApiException;
@@ -22,7 +23,7 @@ public class Routes {
             show("refused", refusal.getCode());
         }
         show("query", api.query("bank", Map.of("balance", "acme"), null, null).getReply());
-        show("events", api.events("invoices", "0", null, null, false).contains("configured"));
+        show("events", Files.readString(api.events("invoices", "0", null, null, false).toPath()).contains("configured"));
         var envelope = api.wrap("bids/", "7", 150, null);
         show("wrap", !envelope.getSealed().isEmpty());
         show("open", ((Map<?, ?>) api.open(envelope, null)).get("$opened"));

@@ -6,6 +6,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"strings"
@@ -38,7 +39,8 @@ func main() {
 	_, refusal, _ := transfer.Body(object{}).Execute()
 	show("refused", refusal.StatusCode)
 	show("query", must(api.Query(ctx, "bank").Body(object{"balance": "acme"}).Execute()).Reply)
-	show("events", strings.Contains(must(api.Events(ctx, "invoices").After("0").Follow(false).Execute()), "configured"))
+	events, err := io.ReadAll(must(api.Events(ctx, "invoices").After("0").Follow(false).Execute()))
+	show("events", err == nil && strings.Contains(string(events), "configured"))
 	envelope := must(api.Wrap(ctx).Prefix("bids/").About("7").Body(150).Execute())
 	show("wrap", envelope.Sealed != "")
 	show("open", must(api.Open(ctx).Body(envelope).Execute()).(object)["$opened"])

@@ -14,7 +14,8 @@ async function main(api: DefaultApi, hasProofs: boolean) {
   show("null", (await api.call({ name: "invoices", body: { accept: [] } })).reply === null);
   await api.call({ name, body: {} }).catch((refusal: ResponseError) => show("refused", refusal.response.status));
   show("query", (await api.query({ name, body: { balance: "acme" } })).reply);
-  show("events", (await api.events({ name: "invoices", after: "0", follow: false })).includes("configured"));
+  const events = await api.events({ name: "invoices", after: "0", follow: false });
+  show("events", (await events.text()).includes("configured"));
   const envelope = await api.wrap({ prefix: "bids/", about: "7", body: 150 });
   show("wrap", envelope.sealed.length > 0);
   show("open", (await api.open({ body: envelope })).$opened);
