@@ -6,6 +6,15 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 
 use crate::cli::output::Failure;
 
+/// The beginnings of the variables that only tune a process, and so apply to a throwaway cluster too.
+const TUNING: [&str; 5] = [
+    "CONCLAVE_LOG",
+    "CONCLAVE_NODE_LOG_",
+    "CONCLAVE_NODE_MEMORY_",
+    "CONCLAVE_NODE_KEEP_",
+    "CONCLAVE_NODE_SNAPSHOT_",
+];
+
 /// A running program. Dropping it kills the process, and waits until that is gone.
 #[derive(Debug)]
 pub struct Process(Child);
@@ -49,13 +58,14 @@ impl Drop for Process {
     }
 }
 
-/// A command that does not inherit Conclave's variables, which may name the home, the data or the addresses of a real replica.
+/// A command that does not inherit the variables that may name the home, the data or the addresses of a real replica.
 pub(in crate::cli) fn isolated(program: &Path) -> Command {
     let mut command = Command::new(program);
-    for (name, _) in
-        std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"CONCLAVE_"))
-    {
-        command.env_remove(name);
+    for (name, _) in std::env::vars_os() {
+        let text = name.to_string_lossy();
+        if text.starts_with("CONCLAVE_") && !TUNING.iter().any(|it| text.starts_with(it)) {
+            command.env_remove(&name);
+        }
     }
     command
 }
