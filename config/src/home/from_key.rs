@@ -33,13 +33,20 @@ pub fn restore(
 /// As [`restore`], for a replica that cannot rejoin and is about to adopt a survivor's journal. It does not start before that.
 ///
 /// # Errors
-/// When the key is not a replica's present one, or the home is whole.
+/// When the key is not a replica's present one, the home is whole, or the replica could rejoin.
 pub fn restore_for_adoption(
     options: &InitOptions,
     members: Option<&Path>,
     governance: &GovernanceOptions,
 ) -> Result<Member, ConfigError> {
-    restore_if(options, members, governance, |_, _, _| Ok(()))
+    restore_if(options, members, governance, |_, _, protocol| {
+        if protocol.engine().rejoins() {
+            return Err(ConfigError::Option(format!(
+                "with protocol {protocol} a replica rejoins and adopts no journal; leave out --for-adoption"
+            )));
+        }
+        Ok(())
+    })
 }
 
 fn restore_if(
