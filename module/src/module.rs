@@ -197,7 +197,7 @@ impl Module {
         Some((name.to_owned(), version.parse().ok()?))
     }
 
-    /// Makes a run of the kind [`kind::TABLES`], and returns its reply or its refusal. `None` if it ends in another way.
+    /// Makes a run of the kind [`kind::TABLES`], and returns its reply, or the text of its refusal or panic. `None` if it ends in another way.
     #[must_use]
     pub fn try_tables(
         &self,
@@ -209,7 +209,7 @@ impl Module {
         let arguments = Arguments { previous, ..self.arguments(kind::TABLES, input) };
         match self.ask_on(rows, environment, arguments, Export::Run)? {
             End::Finished(status::REPLY, json) => Some(Ok(json)),
-            End::Finished(status::REFUSED, why) => Some(Err(why)),
+            End::Finished(status::REFUSED | status::PANICKED, why) => Some(Err(why)),
             End::Finished(..) | End::Trapped(_) | End::Returned => None,
         }
     }

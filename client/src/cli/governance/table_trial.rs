@@ -86,6 +86,7 @@ impl TableTrial<'_> {
             Ok(())
         })?;
         warnings.extend(changes.into_values());
+        warnings.extend(building.iter().map(|index| format!("the index {index} of {table} has no pages until further calls of `reindex` have finished it")));
         built.iter().try_for_each(|index| self.try_index(table, index, &mut unmatched))
     }
 
@@ -196,4 +197,65 @@ fn field_only_in<'a>(one: &'a Value, other: &Value) -> Option<&'a str> {
 
 fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use conclave_application::Refused;
+    use conclave_application::host::Visitor;
+    use serde_json::json;
+
+    struct Stored([(&'static str, &'static str); 3]);
+
+    impl Rows for Stored {
+        fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Refused> {
+            Ok(self.0.iter().find(|row| row.0.as_bytes() == key).map(|row| row.1.into()))
+        }
+
+        fn visit(
+            &self,
+            prefix: &[u8],
+            _: Option<&[u8]>,
+            visitor: Visitor<'_>,
+        ) -> Result<(), Refused> {
+            let mut rows = self.0.iter().filter(|row| row.0.as_bytes().starts_with(prefix));
+            let _ = rows.try_for_each(|(key, value)| visitor(key.as_bytes(), value.as_bytes()));
+            Ok(())
+        }
+
+        fn is_organization(&self, _: &str) -> bool {
+            false
+        }
+    }
+
+    /// Tries a module that calls its table `table`, and makes this of the only row.
+    fn trial(table: &str, rewritten: Result<(&str, &str), &str>) -> Result<Vec<String>, String> {
+        let rows = [
+            ("t/by/a/1/x", ""),
+            ("t/indexes", r#"{"built":["a"],"building":[]}"#),
+            ("t/rows/x", r#"{"a":1}"#),
+        ];
+        let rows = Stored(rows);
+        let module = |batch: &[Row]| {
+            let all: Result<Vec<_>, _> =
+                batch.iter().map(|_| rewritten.map(|(row, entry)| (row, [entry]))).collect();
+            Some(all.map(|all| json!([[table], all]).to_string()).map_err(str::to_owned))
+        };
+        TableTrial { rows: &rows, module: &module }.run()
+    }
+
+    #[test]
+    fn a_module_fails_on_a_row_or_an_index_and_is_warned_of_a_lost_field_or_table() {
+        let same = (r#"{"a":1}"#, "t/by/a/1/x");
+        assert_eq!(trial("t", Ok(same)), Ok(Vec::new()));
+        assert_eq!(trial("t", Err("missing field")), Err("missing field".to_owned()));
+        assert!(
+            trial("t", Ok((same.0, "t/by/a/2/x")))
+                .unwrap_err()
+                .contains("give the index a new name")
+        );
+        assert!(trial("t", Ok(("{}", same.1))).unwrap()[0].contains("ignores the field `a`"));
+        assert!(trial("u", Ok(same)).unwrap()[0].contains("was it renamed?"));
+    }
 }
