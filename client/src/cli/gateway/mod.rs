@@ -134,7 +134,7 @@ impl Gateway {
 }
 
 /// An origin as browsers write it.
-fn parse_origin(text: &str) -> Result<String, &'static str> {
+pub(super) fn parse_origin(text: &str) -> Result<String, &'static str> {
     let origin = text.trim_end_matches('/').to_lowercase();
     let (usual_port, host) = match origin.split_once("://") {
         Some(("http", host)) => (":80", host),

@@ -5,6 +5,7 @@ use conclave_client_lib::applications::reason;
 use conclave_client_lib::client::Client;
 use conclave_client_lib::text::printable;
 use conclave_config::home::client_config::ClientHome;
+use conclave_config::shell_word;
 use conclave_consensus::execution::applications::Answer;
 use conclave_consensus::execution::governance::{Deploy, Motion, Operation, Reply};
 use conclave_module::{Module, digest, with_fixed_versions};
@@ -25,6 +26,8 @@ const SETUPS: [&str; 2] = ["dev/upgrade.json", "dev/setup.json"];
 pub(super) struct Deployer {
     owners: Vec<Client>,
     project: PathBuf,
+    /// The home that the sample commands name. Without it they would go to the user's real cluster.
+    caller: PathBuf,
     force: bool,
     /// The cluster's version for the last proposal. It counts the builds.
     number: u32,
@@ -48,7 +51,14 @@ impl Deployer {
         };
         let owners =
             cluster.nodes.iter().map(|it| connect(&it.home)).collect::<Result<_, Failure>>()?;
-        Ok(Self { owners, project: project.into(), force, number: 0, in_force: BTreeMap::new() })
+        Ok(Self {
+            owners,
+            caller: cluster.genesis.with_file_name("client0"),
+            project: project.into(),
+            force,
+            number: 0,
+            in_force: BTreeMap::new(),
+        })
     }
 
     /// Puts a module into force unless it already is, and says which of the two.
@@ -66,7 +76,9 @@ impl Deployer {
         };
         let before = self.in_force.get(&name);
         if before == Some(&build) {
-            return Ok(format!("{name} is unchanged"));
+            return Ok(format!(
+                "{name} is unchanged; an upgrade reads dev/setup.json only if dev/upgrade.json is missing"
+            ));
         }
         let setup =
             if before.is_some() { upgrade? } else { self.setup(&module, &SETUPS[1..]).await? };
@@ -87,7 +99,11 @@ impl Deployer {
         if before.is_none_or(|it| it.forms != build.forms) {
             for (verb, samples) in [("call", &build.forms.calls), ("query", &build.forms.queries)] {
                 samples.iter().try_for_each(|it| {
-                    say(&format!("try: conclave {verb} {name} '{}'", printable(it)))
+                    say(&format!(
+                        "try: conclave {verb} {name} '{}' --home {}",
+                        printable(it),
+                        shell_word(&self.caller)
+                    ))
                 })?;
             }
         }

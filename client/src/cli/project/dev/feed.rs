@@ -76,7 +76,11 @@ async fn show_call(
 pub(super) fn show_writes(application: &str, writes: &[Write]) -> Result<(), Failure> {
     let (prefix, mut rows, mut events) = (format!("{application}.events/"), Vec::new(), Vec::new());
     let text = |bytes| shortened(&String::from_utf8_lossy(bytes));
-    for Write { key, put } in writes.iter().filter(|it| it.key[..] != EventHead::key(&prefix)[..]) {
+    let mut writes =
+        Vec::from_iter(writes.iter().filter(|it| it.key[..] != EventHead::key(&prefix)[..]));
+    // The entries of indexes have no values, and would otherwise hide the rows.
+    writes.sort_by_key(|it| it.put.as_ref().is_none_or(|(_, value)| value.is_empty()));
+    for Write { key, put } in writes {
         match (key.starts_with(prefix.as_bytes()), put) {
             (false, Some((_, value))) => {
                 rows.push(format!("  put    {} {}", text(key), text(value)))

@@ -14,6 +14,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use crate::cli::cluster::node::{node_binary, own_binary};
 use crate::cli::cluster::process::{Process, isolated, log_to};
 use crate::cli::cluster::{Cluster, Shape};
+use crate::cli::gateway::parse_origin;
 use crate::cli::output::{Failure, note, print};
 use crate::cli::view::Page;
 use deployer::Deployer;
@@ -36,6 +37,9 @@ pub(super) struct Dev {
     /// Upgrades without trying the module on the stored rows first
     #[arg(long)]
     force: bool,
+    /// Lets the web pages of this origin follow events, as `gateway --allow-origin` does
+    #[arg(long, value_name = "ORIGIN", value_parser = parse_origin)]
+    allow_origin: Vec<String>,
 }
 
 impl Dev {
@@ -62,7 +66,7 @@ impl Dev {
         let gateways = addresses[1..]
             .iter()
             .enumerate()
-            .map(|(id, address)| start_gateway(&cluster, id, *address));
+            .map(|(id, address)| start_gateway(&cluster, id, *address, &self.allow_origin));
         let _gateways = gateways.collect::<Result<Vec<_>, _>>()?;
         let (owners, genesis) = (cluster.genesis.with_file_name("nodeN/owner"), &cluster.genesis);
         say(&format!(
@@ -99,7 +103,12 @@ impl Dev {
     }
 }
 
-fn start_gateway(cluster: &Cluster, id: usize, address: SocketAddr) -> Result<Process, Failure> {
+fn start_gateway(
+    cluster: &Cluster,
+    id: usize,
+    address: SocketAddr,
+    origins: &[String],
+) -> Result<Process, Failure> {
     let home = cluster.genesis.with_file_name(format!("client{id}"));
     let mut command = isolated(&own_binary()?);
     command
@@ -111,7 +120,8 @@ fn start_gateway(cluster: &Cluster, id: usize, address: SocketAddr) -> Result<Pr
             &address.to_string(),
             "--home",
         ])
-        .arg(&home);
+        .arg(&home)
+        .args(origins.iter().flat_map(|it| ["--allow-origin", it]));
     log_to(&mut command, &home.with_extension("log"))?;
     say(&format!(
         "{:9} http://{address}/conclave/v1   conclave --home {}",
