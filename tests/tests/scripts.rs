@@ -28,16 +28,22 @@ fn kind(outcome: Outcome) -> serde_json::Value {
 fn a_script_pays_once_and_tells_an_unknown_outcome_from_a_call_that_was_not_sent() {
     let mut cluster = with_module("bank", r#"{"acme":100}"#);
     let first = sh(&cluster, &format!("{PAY} --idempotency-key a")).succeeds().json();
-    let again = sh(&cluster, &format!("{PAY} --idempotency-key a --receipt r")).succeeds().json();
+    let again =
+        sh(&cluster, &format!("{PAY} --idempotency-key 'a ' --receipt r")).succeeds().json();
     assert_eq!(
         (&again["reply"], &again["position"], &again["repeated"]),
         (&70.into(), &first["position"], &true.into())
     );
+    sh(&cluster, "client 0 call bank 1 --idempotency-key a --receipt r -w json")
+        .exits(4)
+        .says(&[r#""code":"key_reused""#]);
     let proven = sh(&cluster, "conclave receipt verify - --genesis net/genesis.toml -w json <r");
     assert_eq!(proven.succeeds().json()["height"], first["height"]);
     assert_eq!(kind(sh(&cluster, &format!("{PAY} --idempotency-key ''"))), "invalid");
     assert_eq!(kind(sh(&cluster, "client 0 call bank 1 --idempotency-key a -w json")), "refused");
-    assert_eq!(kind(sh(&cluster, "client 0 put k v -w json >/dev/full")), "executed");
+    for write in ["put k v", "lease grant 600"] {
+        assert_eq!(kind(sh(&cluster, &format!("client 0 {write} -w json >/dev/full"))), "executed");
+    }
 
     cluster.nodes[2..].iter_mut().for_each(|node| node.kill());
     // The first attempt inherits a session, and the second cannot open one.
@@ -47,6 +53,7 @@ fn a_script_pays_once_and_tells_an_unknown_outcome_from_a_call_that_was_not_sent
             expected
         );
     }
+    assert_eq!(kind(sh(&cluster, "client 0 del k --prefix -w json --timeout 1s")), "unfinished");
     cluster.nodes[2..].iter_mut().for_each(|node| node.start());
     assert_eq!(
         sh(&cluster, &format!("{PAY} --idempotency-key b --timeout 60s")).succeeds().json()["reply"],
@@ -68,6 +75,7 @@ fn files_keep_their_bytes_texts_may_be_utf16_and_a_dash_is_standard_output() {
         conclave-node ledger export --home net/node0 | iconv -f utf-8 -t utf-16 | conclave-node ledger audit - --genesis genesis"#;
     sh(&cluster, script).succeeds();
     sh(&cluster, "client 0 get absent --out absent").exits(1);
+    sh(&cluster, "client 0 get document --out same --proof ./same").exits(3);
     sh(&cluster, "conclave-node keygen --out -").exits(128);
     assert!(!cluster.scratch("-").exists() && !cluster.scratch("absent").exists());
 }

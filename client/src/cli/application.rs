@@ -21,7 +21,7 @@ use super::output::{Failure, Format, Table, note, print};
 #[derive(Debug, Args)]
 pub(super) struct Call {
     /// Runs the call only once for this key, and prints the first result again for 24 hours
-    #[arg(long, value_name = "KEY")]
+    #[arg(long, value_name = "KEY", conflicts_with = "dry_run")]
     idempotency_key: Option<String>,
     #[command(flatten)]
     invoke: Invoke,
@@ -48,7 +48,8 @@ pub(super) struct Invoke {
 
 impl Call {
     pub(super) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
-        let key = self.idempotency_key.as_deref();
+        // HTTP drops the spaces around a header, and a key has to mean the same there.
+        let key = self.idempotency_key.as_deref().map(str::trim_ascii);
         key.map(check_idempotency_key).transpose()?;
         self.invoke.run(Kind::Call, key, common).await
     }
@@ -102,7 +103,14 @@ impl Invoke {
                 return Err(Failure::new(ExitCode::Error, message));
             }
             common.wrote_nothing();
-            write_receipt(receipt, &client, &refused).await?;
+            let mut details = dry_run::refusal_fields(&refused.reply);
+            if matches!(refused.reply, Reason::KeyReused(..)) {
+                // The file may hold the receipt of the first call with this key.
+                details.insert("code".into(), "key_reused".into());
+            } else {
+                write_receipt(receipt, &client, &refused).await?;
+            }
+            common.details.get_or_init(|| details);
             if !refused.reply.is_of_application() {
                 return Err(ApplicationError::Refused(refused).into());
             }

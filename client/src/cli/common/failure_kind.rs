@@ -1,6 +1,7 @@
 //! A failure as JSON. Its kind tells a script whether the command has changed anything, which the exit code does not.
 
 use conclave_config::ExitCode;
+use conclave_consensus::clients::call_json::merged;
 use serde_json::{Value, json};
 
 use super::Common;
@@ -17,7 +18,8 @@ const MAY_HAVE_RUN: &str = "may have taken effect";
 impl Common {
     /// The line that `-w json` prints for a failure.
     pub(in crate::cli) fn failure_json(&self, failure: &Failure) -> Value {
-        json!({"error": self.kind_of(failure), "message": failure.message, "exit_code": failure.code as u8})
+        let json = json!({"error": self.kind_of(failure), "message": failure.message, "exit_code": failure.code as u8});
+        merged([json, json!(self.details.get())])
     }
 
     fn kind_of(&self, Failure { code, message }: &Failure) -> &'static str {

@@ -12,7 +12,9 @@ pub(crate) mod sealed_values;
 mod streams;
 pub(crate) mod typed;
 
-pub(crate) use streams::{print_aside, read_file, read_stdin, text_of, while_read, write_out};
+pub(crate) use streams::{
+    print_aside, read_file, read_stdin, text_of, while_read, write_out, write_out_with_mode,
+};
 
 use clap::Args;
 use conclave_client_lib::client::Client;
@@ -58,9 +60,12 @@ pub(super) struct Common {
     /// Words to add to the message that reports an interrupt.
     #[arg(skip)]
     if_interrupted: OnceLock<String>,
-    /// The height at which the command's write became final; `None` if the answer is that nothing was written.
+    /// Words that say that the command's write is final; `None` if the answer is that nothing was written.
     #[arg(skip)]
-    written: OnceLock<Option<u64>>,
+    written: OnceLock<Option<String>>,
+    /// Further fields for the JSON of a failure.
+    #[arg(skip)]
+    pub(super) details: OnceLock<Map<String, Value>>,
     /// The home's key, so that a command asks for its passphrase only once.
     #[arg(skip)]
     key: OnceLock<SecretKey>,
@@ -173,7 +178,12 @@ impl Common {
     /// Notes that the command's write is final. If the command fails after that, for example because it cannot print the
     /// result, [`Self::block_on`] adds this to the message, so that nobody takes the write for failed and repeats it.
     pub(super) fn written(&self, height: u64) {
-        self.written.get_or_init(|| Some(height));
+        self.written.get_or_init(|| Some(format!("final at height {height}")));
+    }
+
+    /// As [`Self::written`], where the reply names no height.
+    pub(super) fn executed(&self) {
+        self.written.get_or_init(|| Some("the request is final".to_owned()));
     }
 
     /// Notes that the command has written nothing, so that an interrupt does not call the outcome unknown.
@@ -195,8 +205,8 @@ impl Common {
         let ended = self.until_interrupted(command);
         let ended = ended.and_then(|ended| ended.ok_or_else(interrupted));
         ended.map_err(|failure| match self.written.get() {
-            Some(Some(height)) => {
-                let message = format!("final at height {height}, but {}", failure.message);
+            Some(Some(words)) => {
+                let message = format!("{words}, but {}", failure.message);
                 Failure { message, ..failure }
             }
             Some(None) | None => failure,

@@ -66,6 +66,11 @@ impl ReceiptTo {
         self.receipt.is_some()
     }
 
+    /// The file, as it was typed.
+    pub(crate) fn path(&self) -> Option<&PathBuf> {
+        self.receipt.as_ref()
+    }
+
     /// Opens the file before the transaction is sent, because the transaction is final even if the receipt cannot be
     /// written.
     pub(crate) async fn open(&self, genesis: &Genesis) -> Result<ReceiptFile, Failure> {

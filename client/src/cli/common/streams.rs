@@ -2,8 +2,9 @@
 
 use conclave_config::ExitCode;
 use conclave_config::program::streams::Destination;
-use std::io::Read as _;
+use std::io::{Read as _, Write as _};
 use std::os::fd::AsFd as _;
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use tokio::io::Interest;
 use tokio::net::unix::pipe;
@@ -22,8 +23,18 @@ pub(crate) async fn print_aside(text: Vec<u8>) -> Result<bool, Failure> {
 
 /// Writes the file that `--out` names. Returns whether standard output is still free for a result.
 pub(crate) async fn write_out(path: &Path, bytes: Vec<u8>) -> Result<bool, Failure> {
-    let path = path.to_owned();
-    run_blocking(move || match Destination::open(&path, |it| std::fs::write(it, &bytes)) {
+    write_out_with_mode(path, bytes, 0o666).await
+}
+
+/// As [`write_out`], with the permissions that a new file may have.
+pub(crate) async fn write_out_with_mode(
+    path: &Path,
+    bytes: Vec<u8>,
+    mode: u32,
+) -> Result<bool, Failure> {
+    let (path, mut options) = (path.to_owned(), std::fs::File::options());
+    options.write(true).create(true).truncate(true).mode(mode);
+    run_blocking(move || match Destination::open(&path, |it| options.open(it)?.write_all(&bytes)) {
         Ok(Destination::Stdout) => print_page(&bytes).map(|_| false),
         Ok(Destination::File(())) => Ok(true),
         Err(error) => Err(Failure::file("write", &path, &error)),

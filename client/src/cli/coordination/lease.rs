@@ -74,6 +74,7 @@ impl Action {
             Self::Grant { ttl } => {
                 common.writes();
                 let lease = client.grant_lease(ttl, None).await?;
+                common.executed();
                 let line = format!("granted with TTL({}s)", lease.ttl.as_secs());
                 print(&show_lease(format, &lease, &line))
             }

@@ -38,12 +38,13 @@ impl Delete {
         let client = common.connect_for(&self.receipt)?;
         let mut receipt = self.receipt.open(client.genesis()).await?;
         let printed = !receipt.takes_stdout();
-        common.writes();
         let (count, height) = if self.prefix {
+            common.if_interrupted("some keys may have been deleted; run the command again");
             let deleted = receipt.closing(&client, delete_prefixed(&client, &key)).await?;
             common.written(deleted.1);
             deleted
         } else {
+            common.writes();
             let (deleted, committed) = receipt.closing(&client, client.delete(&key)).await?;
             common.written(committed.height.0);
             receipt.write(&committed).await?;

@@ -27,7 +27,8 @@ use crate::cli::common::observer::connect_to_observer;
 use crate::cli::common::receipt_file::{ReceiptFile, ReceiptTo};
 use crate::cli::common::typed::Typed;
 use crate::cli::common::{
-    Common, ENTRY_HEADER, closing, entry_row, found_json, print_aside, require_proofs, write_out,
+    Common, ENTRY_HEADER, closing, entry_row, found_json, print_aside, require_proofs,
+    write_out_with_mode,
 };
 use crate::cli::output::{Failure, Format, Table, json_line, warn};
 
@@ -295,15 +296,25 @@ impl Get {
         Part { keys, count, mut origin }: Part,
     ) -> Result<usize, Failure> {
         let printed = !receipt.takes_stdout();
-        if !printed && self.out.as_deref().is_some_and(is_standard_output) {
+        let proof =
+            self.proof.as_ref().or(self.receipt.path()).and_then(|it| it.canonicalize().ok());
+        let is_shared = |out: &PathBuf| {
+            if is_standard_output(out) {
+                !printed
+            } else {
+                proof.is_some() && out.canonicalize().ok() == proof
+            }
+        };
+        if self.out.as_ref().is_some_and(is_shared) {
             return Err(Failure::invalid(
-                "the value and its proof cannot both go to standard output",
+                "the value and its proof cannot both go to one file, or to standard output",
             ));
         }
         receipt.write_text(origin.receipt.take()).await?;
         if let Some(path) = &self.out {
             for found in keys {
-                write_out(path, found.entry.value).await?;
+                let mode = if found.protection == Protection::Plain { 0o666 } else { 0o600 };
+                write_out_with_mode(path, found.entry.value, mode).await?;
             }
             return Ok(count);
         }

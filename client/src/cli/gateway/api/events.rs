@@ -36,11 +36,12 @@ impl Api {
         let mut after = resumed.transpose().map_err(|why| Cause::Malformed.because(why))?.or(after);
         let (reconnects, has_id) = (follows && asks_for_events(head), after.is_some());
         let opened = async {
+            // A client that is turned away needs its id all the same.
+            after = start(&self.watching, name, after, last).await?;
             let permit = Arc::clone(&self.streams).try_acquire_owned().map_err(|_| {
                 Cause::Busy
                     .because(format!("the gateway serves {STREAMS_MAX} streams of events already"))
             })?;
-            after = start(&self.watching, name, after, last).await?;
             Ok::<_, Problem>(parts(open(&self.watching, name, after, last).await?, follows, permit))
         };
         let parts = match opened.await {

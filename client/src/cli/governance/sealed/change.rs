@@ -110,6 +110,9 @@ impl Target {
     ) -> Result<(), Failure> {
         let draft = client.plan_seal(&self.prefix, change).await.map_err(ask::explain)?;
         let json = apply(client, &draft, self.dry_run, common).await?;
+        if !self.dry_run {
+            common.executed();
+        }
         if common.format(Format::Simple) == Format::Json { print_json(&json) } else { Ok(()) }
     }
 }
@@ -120,6 +123,9 @@ impl Renew {
         let (overview, seals) = (ask::overview(client).await?, client.seals().await?);
         if !overview.governance.owners().contains(&client.key()) {
             return Err(ask::denied(&Denial::NotAuthorized));
+        }
+        if !self.dry_run {
+            common.if_interrupted("some seals may have been renewed; run the command again");
         }
         let (mut renewed, mut failure) = (Vec::new(), None::<Failure>);
         for seal in
