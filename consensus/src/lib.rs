@@ -17,6 +17,7 @@
 //! [`conclave_crypto::simulation`].
 
 #![warn(missing_docs)]
+#![cfg_attr(target_arch = "wasm32", allow(dead_code, reason = "a browser only verifies"))]
 
 pub mod agreement;
 pub mod clients;

@@ -10,7 +10,7 @@ mod page;
 mod reindexing;
 #[cfg(test)]
 mod tests;
-#[cfg(target_arch = "wasm32")]
+#[cfg(all(target_arch = "wasm32", not(feature = "host")))]
 pub(crate) mod trial;
 
 pub use page::Page;

@@ -30,7 +30,7 @@ impl<T: Json> Table<T> {
     /// # Errors
     /// When a row is not a `T`, or no fuel is left.
     pub fn reindex(&self, state: &mut State<'_>, mut limit: usize) -> Result<bool, Refused> {
-        #[cfg(target_arch = "wasm32")]
+        #[cfg(all(target_arch = "wasm32", not(feature = "host")))]
         super::trial::note(self);
         let mut progress = self.progress(state)?;
         let is_declared = |name: &String| self.indexes.iter().any(|(index, _)| index == name);

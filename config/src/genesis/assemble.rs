@@ -13,12 +13,10 @@ use conclave_consensus::common::limits;
 use conclave_consensus::common::membership::{Genesis, Limits, Membership};
 use conclave_consensus::common::types::{Epoch, ReplicaId};
 use conclave_consensus::execution::governance::FirstKeys;
-use conclave_crypto::Digest;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-/// The hexadecimal digits of a fingerprint. A founder who searches for two geneses with one fingerprint needs 2^64 tries.
-const FINGERPRINT_DIGITS: usize = 32;
+pub use super::fingerprint::fingerprint;
 
 /// The options of [`assemble`].
 #[derive(Clone, Debug)]
@@ -111,12 +109,4 @@ pub fn save(path: &Path, genesis: &Genesis) -> Result<(), ConfigError> {
         }),
         Err(_) => write_file(path, &text),
     }
-}
-
-/// The beginning of a cluster id in groups of four digits, which people can read to each other.
-#[must_use]
-pub fn fingerprint(cluster: &Digest) -> String {
-    let digits = cluster.to_string();
-    let groups = (0..FINGERPRINT_DIGITS).step_by(4).map(|at| &digits[at..at + 4]);
-    groups.collect::<Vec<_>>().join(" ")
 }

@@ -6,5 +6,6 @@ pub(crate) mod date;
 pub(crate) mod exit_code;
 pub mod output;
 pub(crate) mod shell;
+#[cfg(not(target_arch = "wasm32"))]
 pub mod streams;
 pub mod terminal;
