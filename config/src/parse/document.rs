@@ -16,7 +16,7 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 /// A genesis of a thousand replicas and ten thousand clients has about 3 MiB; more is no configuration. Bytes.
-const FILE_BYTES_MAX: u64 = 16 << 20;
+pub const FILE_BYTES_MAX: u64 = 16 << 20;
 
 /// Reads a configuration file.
 pub(crate) fn read(path: &Path) -> Result<String, ConfigError> {

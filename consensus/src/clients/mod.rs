@@ -10,6 +10,7 @@
 //! | [`lock`]      | locks as a recipe of calls, with fencing tokens that are checked offline   |
 //! | [`sealing`]   | how clients encrypt values, and how owners choose who can read them        |
 //! | [`events`]    | the events of an application, as one stream without gaps                   |
+//! | [`json_fields`] | the fields of a caller's JSON, as they were written                      |
 //! | [`call_json`] | calls and their results as JSON                                            |
 
 pub mod account;
@@ -17,6 +18,7 @@ pub mod call_json;
 pub mod client;
 pub mod events;
 pub mod frames;
+pub mod json_fields;
 pub mod lock;
 pub mod receipt;
 pub mod sealing;

@@ -43,7 +43,7 @@ const REASON_SHOWN_MIN: usize = 200;
 pub struct Account {
     json: Box<RawValue>,
     #[serde(skip)]
-    verdict: Verdict,
+    effect: Effect,
     /// The writes of the result that are events. The JSON has only their bytes.
     #[serde(skip)]
     decoded: Decoded,
@@ -62,12 +62,19 @@ struct EventRow {
     data: String,
 }
 
-/// How the cluster answered a request.
-#[derive(Clone, Debug)]
-enum Verdict {
+/// What became of a request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Effect {
+    /// It ran.
     Executed,
+    /// An application answered a query, which changes nothing.
+    Queried,
+    /// Its text does not tell what it did. A proposal, for example, may still lack votes.
+    Recorded,
     /// A transaction ran its second branch.
     Otherwise,
+    /// It was refused for this reason, which may quote anybody.
     Refused(String),
     /// It had run in this block already.
     Repeated(Sequence),
@@ -146,16 +153,19 @@ impl Account {
             &Outcome::Duplicate { height, index } => Answered::Duplicate { height, index },
             Outcome::Refused(refusal) => Answered::Refused(refusal),
         };
-        let verdict = result.verdict();
-        let outcome = match verdict {
-            Verdict::Executed | Verdict::Otherwise => "executed",
-            Verdict::Refused(_) => "refused",
-            Verdict::Repeated(_) => "repeated",
+        let effect = match (result.effect(), &request) {
+            (Effect::Executed, Asked::Query { .. }) => Effect::Queried,
+            (effect, _) => effect,
+        };
+        let outcome = match effect {
+            Effect::Executed | Effect::Queried | Effect::Recorded | Effect::Otherwise => "executed",
+            Effect::Refused(_) => "refused",
+            Effect::Repeated(_) => "repeated",
         };
         let decoded = Decoded { events: result.events() };
         Self {
             json: exact::to_json(&Document { outcome, request, result, session }),
-            verdict,
+            effect,
             decoded,
         }
     }
@@ -169,7 +179,13 @@ impl Account {
     /// Whether the `outcome` is `executed`. A transaction whose compares did not hold was executed too.
     #[must_use]
     pub fn is_executed(&self) -> bool {
-        matches!(self.verdict, Verdict::Executed | Verdict::Otherwise)
+        !matches!(self.effect, Effect::Refused(_) | Effect::Repeated(_))
+    }
+
+    /// The `outcome` in more detail.
+    #[must_use]
+    pub fn effect(&self) -> &Effect {
+        &self.effect
     }
 
     /// The same facts as indented lines for people. Every text that somebody chose is in quotation marks, and has no character
@@ -178,17 +194,17 @@ impl Account {
     /// decoded at the end.
     #[must_use]
     pub fn outline(&self, characters_max: usize) -> String {
-        let sentence = match &self.verdict {
-            Verdict::Executed => String::new(),
-            Verdict::Otherwise => {
+        let sentence = match &self.effect {
+            Effect::Executed | Effect::Queried | Effect::Recorded => String::new(),
+            Effect::Otherwise => {
                 "Not all compares held, so `otherwise` ran, and `then` did not.\n".to_owned()
             }
-            Verdict::Refused(why) => {
+            Effect::Refused(why) => {
                 let cut = why.char_indices().nth(characters_max.max(REASON_SHOWN_MIN));
                 let (start, end) = cut.map_or((&why[..], "."), |(at, _)| (&why[..at], "…"));
                 format!("This request was refused: {}{end}\n", outline::visible(start))
             }
-            Verdict::Repeated(height) => {
+            Effect::Repeated(height) => {
                 format!("This request changed nothing: it had run in block {height}.\n")
             }
         };
@@ -263,26 +279,24 @@ impl Answered<'_> {
         answer.writes.iter().filter_map(event).collect()
     }
 
-    fn verdict(&self) -> Verdict {
+    fn effect(&self) -> Effect {
         match self {
-            Self::Duplicate { height, .. } => Verdict::Repeated(*height),
+            Self::Duplicate { height, .. } => Effect::Repeated(*height),
             Self::Application(applications::Answer {
                 reply: Err(Failure::Repeated(first)),
                 ..
-            }) => Verdict::Repeated(first.height),
+            }) => Effect::Repeated(first.height),
             Self::Application(applications::Answer { reply: Err(failure), .. }) => {
-                Verdict::Refused(failure.to_string())
+                Effect::Refused(failure.to_string())
             }
-            Self::Refused(refusal) => Verdict::Refused(refusal.to_string()),
-            Self::Transaction(kv::Answer::Refused(refusal)) => {
-                Verdict::Refused(refusal.to_string())
-            }
-            Self::StoreCall { reply: Err(error), .. } => Verdict::Refused(error.to_string()),
+            Self::Refused(refusal) => Effect::Refused(refusal.to_string()),
+            Self::Transaction(kv::Answer::Refused(refusal)) => Effect::Refused(refusal.to_string()),
+            Self::StoreCall { reply: Err(error), .. } => Effect::Refused(error.to_string()),
             Self::Governance(governance::Reply::Denied(denial)) => {
-                Verdict::Refused(denial.to_string())
+                Effect::Refused(denial.to_string())
             }
             Self::ExtendedGovernance(extended::Reply::Denied(denial)) => {
-                Verdict::Refused(denial.to_string())
+                Effect::Refused(denial.to_string())
             }
             Self::Transaction(kv::Answer::Done { succeeded: false, .. })
             | Self::StoreCall {
@@ -292,14 +306,14 @@ impl Answered<'_> {
                         ..
                     }),
                 ..
-            } => Verdict::Otherwise,
+            } => Effect::Otherwise,
             Self::Opened { .. }
             | Self::Transaction(_)
             | Self::StoreCall { .. }
-            | Self::Governance(_)
-            | Self::ExtendedGovernance(_)
-            | Self::Application(_)
-            | Self::Undecoded(_) => Verdict::Executed,
+            | Self::Application(_) => Effect::Executed,
+            Self::Governance(_) | Self::ExtendedGovernance(_) | Self::Undecoded(_) => {
+                Effect::Recorded
+            }
         }
     }
 }

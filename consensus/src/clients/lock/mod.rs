@@ -19,7 +19,7 @@ use conclave_crypto::SigningError;
 use conclave_crypto::keys::SecretKey;
 
 use self::proven_call::ProvenCall;
-use crate::clients::receipt::Receipt;
+use crate::clients::receipt::{Receipt, VerifiedReceipt};
 use crate::execution::kv::call::{
     Bounds, Call, Compare, Delete, Entry, KeyRange, LeaseId, Op, OpResult, Put, PutLease, Range,
     Relation, Response, Revision, SortBy, Target, Txn,
@@ -154,6 +154,12 @@ pub fn claims(name: &[u8]) -> KeyRange {
 #[must_use]
 pub fn holder(name: &[u8]) -> Range {
     Range { sort_by: SortBy::CreateRevision, limit: 1, ..Range::new(claims(name)) }
+}
+
+/// The name of the lock that the request of a receipt claims. Only a [`Fence`] tells whether the claim held it.
+#[must_use]
+pub fn claimed_in(receipt: &VerifiedReceipt) -> Option<Vec<u8>> {
+    Some(ProvenCall::of(receipt)?.lock()?.to_vec())
 }
 
 /// The text that a holder presents to fences: a [`TokenFile`] of these receipts, signed with `key`. Before cluster

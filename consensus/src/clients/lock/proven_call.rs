@@ -33,6 +33,13 @@ impl ProvenCall {
         Self::decode(receipt.request.operations()?, &outcome)
     }
 
+    /// The name of the lock, if the call is a claim on one.
+    pub(super) fn lock(&self) -> Option<&[u8]> {
+        let (Op::Txn(txn), OpResult::Txn(ran)) = (&self.op, &self.result) else { return None };
+        let [Op::Range(claims), _] = txn.branch(ran.succeeded).last_chunk()? else { return None };
+        claims.keys.from.strip_suffix(b"/").filter(|name| self.evidence(name).is_some())
+    }
+
     /// The oldest entry of the lock and the claim's own, if the call ends with exactly the reads of [`evidence`]. With a
     /// filter on revisions or a narrower range, any waiter could show its key as the oldest.
     pub(super) fn evidence(&self, name: &[u8]) -> Option<[Option<&Entry>; 2]> {

@@ -191,6 +191,14 @@ impl EndorsedReceipt {
         }))
     }
 
+    /// The voters whose signatures prove the block, as the receipt's changes of members name them.
+    ///
+    /// # Errors
+    /// If those changes prove nothing.
+    pub fn voters(&self, genesis: &Genesis) -> Result<Vec<Member>, ReceiptError> {
+        Ok(self.tally(genesis, self.signed())?.members().members().to_vec())
+    }
+
     /// The members that attest the request's block, in the receipt and beside it.
     fn attesters(&self, block: &Signers) -> Result<Vec<Member>, ReceiptError> {
         let mut all = self.receipt.request().map(|it| it.attestations.clone()).unwrap_or_default();
@@ -201,17 +209,20 @@ impl EndorsedReceipt {
         Ok(named(block, &all))
     }
 
+    fn signed(&self) -> &BlockHeader {
+        match &self.receipt {
+            AnyReceipt::Certified(it) => it.signed(),
+            AnyReceipt::Attested(_) | AnyReceipt::Token(_) | AnyReceipt::Value(_) => self.header(),
+        }
+    }
+
     fn is_attested(&self) -> bool {
         self.receipt.request().is_some_and(|it| !it.attestations.is_empty())
     }
 
     /// The empty tally of one of the receipt's headers, by the changes of members that it lists.
     fn tally(&self, genesis: &Genesis, header: &BlockHeader) -> Result<Signers, ReceiptError> {
-        let signed = match &self.receipt {
-            AnyReceipt::Certified(it) => it.signed(),
-            AnyReceipt::Attested(_) | AnyReceipt::Token(_) | AnyReceipt::Value(_) => self.header(),
-        };
-        let chain = members_up_to(genesis, self.receipt.epochs(), signed)?;
+        let chain = members_up_to(genesis, self.receipt.epochs(), self.signed())?;
         chain.signers(header).map_err(ReceiptError::Header)
     }
 }

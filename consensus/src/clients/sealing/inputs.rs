@@ -4,13 +4,12 @@
 //! field has to mean that this reader has checked the commitment, so the reader removes any that it finds. And no client sends
 //! one, because it would publish the value.
 
+use crate::clients::json_fields;
 use conclave_crypto::envelope::Opening;
 use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
-use serde::de::{MapAccess, Visitor};
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 use serde_json::value::RawValue;
-use std::fmt;
 
 /// The field with an envelope's value.
 pub const OPENED: &str = "$opened";
@@ -35,9 +34,6 @@ pub struct Wrapped {
 
 /// Gives the JSON for the field [`OPENED`] of an envelope, if it can.
 pub type Opener<'a> = &'a mut dyn FnMut(&Wrapped) -> Option<String>;
-
-/// The fields of an object, in order and with any repetitions.
-struct Fields<'a>(Vec<(String, &'a RawValue)>);
 
 impl Wrapped {
     /// The bytes of the envelope; `None` if they are not hexadecimal.
@@ -114,7 +110,7 @@ fn copy(value: &RawValue, open: Opener<'_>, levels: usize) -> String {
             })
         }
         (Some(b'{'), Some(levels)) => {
-            serde_json::from_str(text).ok().map(|it| copy_object(it, open, levels))
+            json_fields::of_object(value).ok().map(|it| copy_object(&it, open, levels))
         }
         (Some(b'[' | b'{'), None) => None,
         _ => Some(text.to_owned()),
@@ -122,7 +118,7 @@ fn copy(value: &RawValue, open: Opener<'_>, levels: usize) -> String {
     copied.unwrap_or_else(|| json!(text).to_string())
 }
 
-fn copy_object(Fields(fields): Fields<'_>, open: Opener<'_>, levels: usize) -> String {
+fn copy_object(fields: &[(String, &RawValue)], open: Opener<'_>, levels: usize) -> String {
     let kept = fields.iter().filter(|(name, _)| name != OPENED);
     let parts = Vec::from_iter(
         kept.map(|(name, value)| format!("{}:{}", json!(name), copy(value, open, levels))),
@@ -131,27 +127,6 @@ fn copy_object(Fields(fields): Fields<'_>, open: Opener<'_>, levels: usize) -> S
     let plain = format!("{{{parts}}}");
     let opened = serde_json::from_str(&plain).ok().and_then(|it| open(&it));
     opened.map_or(plain, |opened| format!(r#"{{{parts},"{OPENED}":{opened}}}"#))
-}
-
-impl<'de> Deserialize<'de> for Fields<'de> {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        from.deserialize_map(Fields(Vec::new()))
-    }
-}
-
-impl<'de> Visitor<'de> for Fields<'de> {
-    type Value = Self;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an object")
-    }
-
-    fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Self, A::Error> {
-        while let Some(field) = map.next_entry()? {
-            self.0.push(field);
-        }
-        Ok(self)
-    }
 }
 
 #[cfg(test)]
