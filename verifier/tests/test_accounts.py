@@ -16,6 +16,7 @@ from conclave_verify.encoding import number, sized
 from conclave_verify.organization import listed_organization
 from conclave_verify.shapes import HEXADECIMAL, NUMBERS, Map, Maybe, Nested, OneOf, Shape
 from conclave_verify.store_shapes import REFUSAL
+from conclave_verify.verdict import verdict
 from support import GENESIS, VECTORS, Case, load
 
 _FILE = VECTORS / "accounts.json"
@@ -35,6 +36,15 @@ class Accounts(Case):
             lines = (json.dumps(it, separators=(",", ":")) for it in vectors)
             _FILE.write_text("[\n" + ",\n".join(lines) + "\n]\n")
         self.assertEqual(load(_FILE), vectors)
+
+    def test_the_verdict_tells_a_refusal_and_a_failed_compare_from_a_success(self) -> None:
+        failed = set()
+        for shown in (it["account"] for it in load(_FILE)):
+            sentence = verdict({"account": shown})
+            self.assertEqual("refused" in sentence, shown["outcome"] == "refused")
+            if "did not hold" in sentence:
+                failed.update(shown["result"])
+        self.assertEqual(failed, {"Transaction", "StoreCall"})
 
     def test_a_revocation_that_does_not_decode_proves_no_organization(self) -> None:
         genesis = Genesis.parse(GENESIS.read_bytes())

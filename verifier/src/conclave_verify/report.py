@@ -6,11 +6,14 @@ import json
 from .contents import Fields, contents
 from .facts import ProvenRequest, ProvenToken, ProvenValue
 from .members import Member
+from .verdict import verdict
 
 
 def of_receipt(proven: ProvenRequest | ProvenValue) -> Fields:
     """Describe a request or a value."""
+    content = _value(proven) if isinstance(proven, ProvenValue) else _request(proven)
     fields: Fields = {
+        "verdict": verdict(content),
         "proven": True,
         "height": proven.block.height,
         "block": proven.block.hash.hex(),
@@ -24,7 +27,7 @@ def of_receipt(proven: ProvenRequest | ProvenValue) -> Fields:
         labels: Fields = {"claimed_by": found.claimed_by, "about": found.about}
         place: Fields = {"key": found.key} if found.key else {}
         fields["disclosed_input"] = place | labels | {"value": found.value}
-    return fields | (_value(proven) if isinstance(proven, ProvenValue) else _request(proven))
+    return fields | content
 
 
 def of_token(token: ProvenToken) -> Fields:
