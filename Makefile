@@ -45,14 +45,14 @@ COMPARE ?=
 SUITES ?=
 PROTOCOLS ?= pbft tendermint raft
 
-# With PROGRAMS=DIR, the targets conformance, slow-links, dist, image and test-containers compile nothing, and take the programs there.
+# With PROGRAMS=DIR, the targets conformance, slow-links, dist, image and test-containers take the programs there instead of building them.
 PROGRAMS ?=
 
 # The name that `make image` gives the image, and the program that builds it; by default docker, or else podman.
 IMAGE ?= localhost/conclave
 ENGINE ?=
 
-.PHONY: help build build-all production test check test-long advisories test-containers conformance demo screenshots docs bench compare protocols slow-links fuzz sim models siege dist image tools
+.PHONY: help build build-all production test check test-long advisories test-containers conformance demo screenshots verify-page docs bench compare protocols slow-links fuzz sim models siege dist image tools
 
 ## help: this list
 help:
@@ -115,8 +115,12 @@ screenshots: build
 	CONCLAVE_SCREENSHOTS="$(TARGET)/screenshots" $(CARGO) test --release --locked --workspace --test all -- --test-threads 1 console::
 	echo "the pictures are in $(TARGET)/screenshots"
 
+## verify-page: target/verify.html, which checks receipts in a browser; needs Rust's WebAssembly target
+verify-page:
+	verdict/page/build
+
 ## docs: the manual as a site with search, and the Rust libraries' reference, in target/site
-docs:
+docs: verify-page
 	.ci/tools docs
 	exec docs/site/build
 
@@ -164,8 +168,8 @@ models:
 siege: build-all
 	exec "$(BIN)/conclave-siege" $(SIEGE)
 
-## dist: a Debian package, an archive for other systems, and their checksums, in target/dist
-dist: $(if $(PROGRAMS),,production)
+## dist: a Debian package, an archive for other systems, verify.html, and their checksums, in target/dist
+dist: verify-page $(if $(PROGRAMS),,production)
 	.ci/tools dist
 	node/packaging/dist "$(or $(PROGRAMS),$(PRODUCTION))"
 

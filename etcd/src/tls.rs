@@ -68,7 +68,7 @@ impl Tls {
         let clients = WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone());
         let clients = clients.build().map_err(|_| TlsError::Authorities)?;
         let mut config = ServerConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
+            .with_protocol_versions(&[&rustls::version::TLS13])
             .and_then(|config| {
                 config.with_client_cert_verifier(clients).with_single_cert(chain, key)
             })

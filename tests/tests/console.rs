@@ -24,20 +24,19 @@ const STILL: (&str, &str) = ("prefers-reduced-motion", "reduce");
 
 #[test]
 fn the_modules_pass_the_checks_of_typescript() {
-    let checked = match Command::new("tsc")
-        .arg("-p")
-        .arg(format!("{}/jsconfig.json", crowd::PAGE))
-        .output()
-    {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-            return skipped(
-                "the console's JavaScript",
-                "there is no tsc (Debian: node-typescript)",
-            );
-        }
-        checked => checked.expect("it runs"),
-    };
-    assert!(checked.status.success(), "{}", String::from_utf8_lossy(&checked.stdout));
+    for page in [crowd::PAGE, "../verdict/page"] {
+        let checked =
+            match Command::new("tsc").arg("-p").arg(format!("{page}/jsconfig.json")).output() {
+                Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
+                    return skipped(
+                        "the pages' JavaScript",
+                        "there is no tsc (Debian: node-typescript)",
+                    );
+                }
+                checked => checked.expect("it runs"),
+            };
+        assert!(checked.status.success(), "{}", String::from_utf8_lossy(&checked.stdout));
+    }
 }
 
 #[test]
@@ -312,7 +311,7 @@ fn a_presenter_tells_the_whole_story_with_a_clicker() {
             browser.run("location.hash = '#ledger/key/custody/SH000007'");
             browser.until_text("h1", "has three versions");
             browser.click(".get");
-            browser.until_text(".result", "This receipt is genuine.");
+            browser.until_text(".result", "The request was carried out.");
             browser.inspect("ledger-custody");
             browser.click("#tabs [href='#story']");
         }

@@ -34,6 +34,7 @@ fn each_vector_gets_its_verdict_and_the_valid_ones_pin_each_other() {
         if file.starts_with("valid/") {
             // The file has the fields of release 0.5, and `accounts.json` the vectors of accounts.
             let mut facts = outcome.succeeds().json();
+            assert!(facts.as_object_mut().and_then(|it| it.remove("verdict")).is_some(), "{file}");
             let account = facts.as_object_mut().and_then(|it| it.remove("account"));
             assert_eq!(account.is_some(), expected.get("client").is_some(), "{file}");
             for signer in facts["attested_by"].as_array_mut().expect("a list") {

@@ -12,6 +12,7 @@ use conclave_consensus::common::message::BlockHeader;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::anchors;
 use conclave_consensus::execution::state_proof::RowName;
+use conclave_crypto::Digest;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -52,6 +53,16 @@ impl Browser {
                 return Ok(());
             }
         }
+    }
+
+    /// The hash of a block. Where replicas may lie, f+1 of them vouch for it.
+    #[doc(hidden)]
+    pub async fn block_hash(&mut self, height: Sequence) -> Result<Digest, BrowseError> {
+        let MarkedHeader { header, mark, .. } = self.header(height).await?;
+        if mark == Mark::Reported && self.replicas_may_lie() {
+            return Err(self.unavailable(&format!("block {height}")));
+        }
+        Ok(header.hash())
     }
 
     /// The header of one block.

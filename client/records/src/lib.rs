@@ -1,4 +1,5 @@
-//! Reads the files of `conclave import`: CSV and JSON, in the encodings and dialects in which people save them.
+//! Reads the files of `conclave import`: CSV and JSON, in the encodings and dialects in which people save them. It also
+//! prepares values for spreadsheets and for PostgreSQL.
 //!
 //! This crate is apart from the command line so that the everyday build can optimize it alone. Other programs use it
 //! through `conclave_client::cli::import::records`; any release may change the items that are not there.
@@ -7,11 +8,15 @@ mod dialect;
 mod etcd;
 mod guesses;
 mod json;
+#[doc(hidden)]
+pub mod jsonb;
 mod quoting;
 mod record;
 mod records;
 mod rows;
 mod sample;
+#[doc(hidden)]
+pub mod sheet;
 mod syntax;
 
 #[doc(hidden)]

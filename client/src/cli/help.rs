@@ -5,7 +5,10 @@ use std::fmt::Write as _;
 
 /// Each heading with its commands, in the order of `docs/reference/commands.md`.
 const GROUPS: [(&str, &[&str]); 11] = [
-    ("Read and write", &["put", "get", "delete", "cas", "txn", "compact", "watch", "import"]),
+    (
+        "Read and write",
+        &["put", "get", "delete", "cas", "txn", "compact", "watch", "import", "export", "mirror"],
+    ),
     ("Confidential values", &["sealed"]),
     ("Applications", &["call", "query", "events", "applications", "application"]),
     ("Leases, locks and elections", &["lease", "lock", "elect", "token"]),

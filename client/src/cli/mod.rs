@@ -5,6 +5,7 @@
 //! |----------------|-----------------------------------------------------------------|
 //! | `keys`         | `put`, `get`, `delete`, `txn`, `cas`, `compact`                 |
 //! | `coordination` | `watch`, `lease`, `lock`, `elect`                               |
+//! | `copies`       | `export`, `mirror`                                              |
 //! | `proofs`       | `history`, `block`, `receipt`, `token`, `evidence`              |
 //! | `health`       | `status`, `doctor`                                              |
 //! | `governance`   | `members`, `clients`, `sealed`, `propose` and their relatives   |
@@ -18,6 +19,7 @@ pub mod bench;
 mod cluster;
 mod common;
 mod coordination;
+mod copies;
 mod demo;
 mod deployments;
 mod dry_run;
@@ -98,6 +100,10 @@ enum Command {
     Watch(coordination::watch::Watch),
     /// Writes the records of a CSV or JSON-lines file, each exactly once
     Import(import::Import),
+    /// Writes the keys under a prefix to a CSV or JSON-lines file, as of one revision
+    Export(copies::export::Export),
+    /// Keeps a table of PostgreSQL equal to the keys under a prefix
+    Mirror(copies::mirror::Mirror),
     /// Serves etcd's API, so that etcd's tools and libraries work with this cluster
     Gateway(gateway::Gateway),
     /// Lists every version of a key with its author, time and block, and checks that none is missing
@@ -250,6 +256,8 @@ fn dispatch(command: Command, common: &Common) -> Result<ExitCode, Failure> {
         Command::Elect(command) => command.run(common),
         Command::Watch(command) => command.run(common),
         Command::Import(command) => common.block_on(command.run(common)),
+        Command::Export(command) => common.block_on(command.run(common)),
+        Command::Mirror(command) => command.run(common),
         Command::Gateway(command) => command.run(common),
         Command::History(command) => common.block_on(command.run(common)),
         Command::Block(command) => common.block_on(command.run(common)),

@@ -165,7 +165,7 @@ fn hostile_keys_and_values_stay_text_and_long_lists_come_in_pages() {
     browser.until_text("h1", "<img src=x onerror=aler… has two versions");
     browser.until_text(".versions", r"<script>alert(1)</script>\u{202e}\n\xfeWWW");
     browser.click(".get");
-    browser.until_text(".result", "This receipt is genuine.");
+    browser.until_text(".result", "The request was carried out.");
     browser.until_text(".transaction", "<img src=x");
     browser.inspect("ledger-hostile");
     browser.click(".value");
@@ -251,7 +251,7 @@ fn a_sealed_key_has_a_padlock_and_only_a_recipient_reads_and_discloses_it() {
     browser.open(&format!("{}#ledger/key/deals/7", page.url()));
     browser.until_text(".padlock", "The values under deals/ are sealed for acme and globex.");
     browser.click("[aria-label='Disclose version 1']");
-    browser.until_text(".result", "This disclosure is genuine.");
+    browser.until_text(".result", "The request was carried out.");
     browser.until_text(".result", "set deals/7 to “EUR 41,000”");
     browser.inspect("ledger-sealed");
     browser.click("[aria-label='Get the receipt of version 2']");

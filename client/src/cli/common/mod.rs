@@ -244,13 +244,7 @@ impl Common {
 /// Returns an error if the cluster has no receipts and no evidence, because its replicas are trusted not to lie and
 /// sign neither. `what` says in the message which of the two was wanted.
 pub(super) fn require_proofs(genesis: &Genesis, what: &str) -> Result<(), Failure> {
-    if genesis.faults().replicas_may_lie() {
-        return Ok(());
-    }
-    Err(Failure::invalid(format!(
-        "a cluster of protocol {} has no {what}: its replicas are trusted not to lie, and prove nothing to others",
-        genesis.protocol
-    )))
+    conclave_verdict::require_proofs(genesis, what).map_err(Failure::invalid)
 }
 
 /// The runtime of a command, which has one thread.

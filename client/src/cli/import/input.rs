@@ -321,7 +321,7 @@ fn admit(
 }
 
 /// Whether a record is the progress key of an import.
-fn is_progress(key: &[u8], value: &[u8]) -> bool {
+pub(crate) fn is_progress(key: &[u8], value: &[u8]) -> bool {
     let named = key.windows(PROGRESS.len()).any(|part| part == PROGRESS.as_bytes());
     named && serde_json::from_slice::<Progress>(value).is_ok()
 }

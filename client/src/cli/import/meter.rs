@@ -1,4 +1,4 @@
-//! Shows the progress of an import: as a bar on a terminal, and elsewhere as a line every few
+//! Shows the progress of an import or a copy: as a bar on a terminal, and elsewhere as a line every few
 //! seconds.
 
 use conclave_client_lib::text::thousands;
@@ -43,11 +43,11 @@ impl Meter {
         Arc::clone(&self.bytes)
     }
 
-    /// Shows that this many records are in the ledger.
+    /// Shows that this many records are done.
     pub fn show(&self, records: u64) {
         let bytes = self.bytes.load(Ordering::Relaxed);
         if let Some(bar) = &self.bar {
-            if bar.position() != bytes {
+            if bar.position() != bytes || self.length == 0 {
                 bar.set_position(bytes);
                 bar.set_message(format!("{} records", thousands(records)));
             }

@@ -11,6 +11,8 @@ mod sealing;
 #[cfg(test)]
 mod tests;
 
+pub(super) use input::is_progress;
+
 use clap::Args;
 use conclave_client_lib::client::{Client, Committed};
 use conclave_client_lib::error::ClientError;

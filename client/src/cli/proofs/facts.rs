@@ -1,76 +1,17 @@
-//! Verifies a receipt or a disclosure, and prints the facts that it proves.
+//! Prints the facts that a receipt or a disclosure proves.
 
 use conclave_client_lib::text::to_base64;
-use conclave_config::Attribution;
 use conclave_config::date;
 use conclave_consensus::clients::account::{self, Account};
 use conclave_consensus::clients::call_json::{bytes, merged};
-use conclave_consensus::clients::receipt::{
-    AnyReceipt, Demand, DemandError, EndorsedReceipt, Facts, RequestFacts, ValueFacts,
-};
-use conclave_consensus::common::membership::{Genesis, Member};
-use conclave_consensus::common::types::{Epoch, Sequence, Timestamp};
-use conclave_crypto::Digest;
+use conclave_consensus::clients::receipt::{Facts, RequestFacts, ValueFacts};
+use conclave_verdict::{Place, Verified};
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::summary::Summary;
 use crate::cli::common::found_json;
 use crate::cli::output::Table;
-
-/// A file that was verified.
-pub(crate) struct Verified<'a> {
-    pub(crate) file: EndorsedReceipt,
-    pub(crate) facts: Facts,
-    genesis: &'a Genesis,
-}
-
-impl<'a> Verified<'a> {
-    /// Checks the text of a file, also against `pins`, which the caller has verified.
-    pub(crate) fn of(
-        text: &str,
-        genesis: &'a Genesis,
-        pins: &[AnyReceipt],
-        demand: &Demand,
-    ) -> Result<Self, DemandError> {
-        let file = EndorsedReceipt::from_json(text)?;
-        Ok(Self { facts: file.verify(genesis, pins, demand)?, file, genesis })
-    }
-
-    /// The key and the plain value of a disclosure.
-    pub(crate) fn disclosed(&self) -> Option<(&[u8], &[u8])> {
-        self.file.disclosure().map(|it| (&it.key[..], &it.opening.value[..]))
-    }
-
-    /// The replicas that have signed.
-    pub(crate) fn signers(&self) -> impl Iterator<Item = Attribution<'_>> {
-        Place::of(&self.facts).attested_by.iter().map(|it| Attribution::of(it, self.genesis))
-    }
-}
-
-/// The block of a request, or the one after which a key had its value.
-pub(crate) struct Place<'a> {
-    pub(crate) height: Sequence,
-    hash: Digest,
-    epoch: Epoch,
-    pub(crate) timestamp: Timestamp,
-    attested_by: &'a [Member],
-}
-
-impl<'a> Place<'a> {
-    pub(crate) fn of(facts: &'a Facts) -> Self {
-        let (height, hash, epoch, timestamp, attested_by) = match facts {
-            Facts::Request(RequestFacts { receipt: it, .. }) => {
-                (it.height, it.block, it.epoch, it.timestamp, &it.attested_by)
-            }
-            Facts::Value(ValueFacts { block, attested_by, .. }) => {
-                let it = block.header();
-                (it.height, block.hash(), it.epoch, it.timestamp, attested_by)
-            }
-        };
-        Self { height, hash, epoch, timestamp, attested_by }
-    }
-}
 
 /// The facts of a request as JSON.
 #[derive(Serialize)]
@@ -91,6 +32,7 @@ pub(crate) fn as_json(verified: &Verified<'_>) -> String {
     };
     let place = Place::of(facts);
     json["proven"] = true.into();
+    json["verdict"] = verified.verdict().to_string().into();
     if let Some((key, value)) = verified.disclosed() {
         json["disclosed"] = merged([bytes("key", key), bytes("value", value)]);
     }
@@ -163,6 +105,7 @@ fn table(verified: &Verified<'_>) -> Table {
     let facts = &verified.facts;
     let mut table = Table::new(&["proven", "by this receipt"]);
     let mut row = |name: &str, text: String| table.row([name.to_owned(), text]);
+    row("verdict", verified.verdict().to_string());
     disclosed_rows(verified, &mut row);
     match facts {
         Facts::Request(facts) => request_rows(facts, &mut row),

@@ -2,21 +2,21 @@
 
 use clap::{Args, Subcommand};
 use conclave_client_lib::text::parse_duration;
-use conclave_config::{ExitCode, date, genesis};
+use conclave_config::{ExitCode, genesis};
 use conclave_consensus::clients::receipt::{
     AnyReceipt, Demand, Facts, Receipt, SignerCount, VerifiedReceipt,
 };
 use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::common::types::Timestamp;
+use conclave_verdict::{Place, Verified, demand, fault_of_age};
 use serde_json::json;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
-use super::facts::{self, Place, Verified};
+use super::facts;
 use super::receipt_check::Check;
 use super::receipt_endorse::Endorse;
 use super::receipt_get::GetReceipt;
-use super::receipt_reading::{demand, not_proven, verify};
+use super::receipt_reading::{not_proven, verify};
 use crate::cli::common::{Common, require_proofs};
 use crate::cli::output::{Failure, Format, print, print_json};
 
@@ -103,23 +103,6 @@ impl Verify {
     }
 }
 
-/// Says why a block of this time is not recent. The ledger's time may be ahead of true clocks by `window`.
-fn fault_of_age(
-    time: Timestamp,
-    now: Duration,
-    age_max: Duration,
-    window: Duration,
-) -> Option<String> {
-    let (then, date) = (Duration::from_millis(time.0), date(time));
-    if now.saturating_sub(then) > age_max {
-        return Some(format!(
-            "is too old: its block is of {date}, longer ago than --max-age allows"
-        ));
-    }
-    (then.saturating_sub(now) > window.max(age_max))
-        .then(|| format!("is dated {date}, in the future; check this machine's clock"))
-}
-
 /// Reads the receipt of a request and checks all of it, also against the receipts in `pins`.
 pub fn check(path: &Path, genesis: &Genesis, pins: &[Receipt]) -> Result<VerifiedReceipt, Failure> {
     let pins = Vec::from_iter(pins.iter().cloned().map(AnyReceipt::Attested));
@@ -132,18 +115,4 @@ pub fn check(path: &Path, genesis: &Genesis, pins: &[Receipt]) -> Result<Verifie
 /// Reads a pin and verifies it, because a damaged pin could let a forged receipt pass.
 fn read_pin(path: &Path, genesis: &Genesis) -> Result<AnyReceipt, Failure> {
     verify(path, genesis, &[], &Demand::default()).map(|pin| pin.file.receipt().clone())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_block_is_recent_unless_it_is_too_old_or_lies_in_the_future() {
-        let [now, age_max, window] = [100, 5, 10].map(Duration::from_secs);
-        let fault = |ms| fault_of_age(Timestamp(ms), now, age_max, window);
-        assert_eq!((fault(95_000), fault(110_000)), (None, None));
-        assert!(fault(94_999).unwrap().contains("too old"));
-        assert!(fault(110_001).unwrap().contains("in the future"));
-    }
 }

@@ -1,6 +1,6 @@
 //! `conclave receipt check`: compares the block of a receipt with that of the organization's own replica.
 
-use super::facts::{self, Verified};
+use super::facts;
 use super::receipt_reading::verify;
 use crate::cli::cluster::node::{node_binary, run_node};
 use crate::cli::common::{Common, STATUS_TIMEOUT, closing, require_proofs};
@@ -13,6 +13,7 @@ use conclave_config::{ExitCode, genesis};
 use conclave_consensus::clients::receipt::{Demand, Facts};
 use conclave_consensus::common::membership::{Genesis, Member};
 use conclave_consensus::common::types::{ReplicaId, Sequence};
+use conclave_verdict::Verified;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 

@@ -1,6 +1,5 @@
 //! `conclave receipt endorse`: collects the attestations of all voters for a receipt.
 
-use super::facts::Verified;
 use super::receipt_reading::verify;
 use crate::cli::common::write_out;
 use crate::cli::common::{Common, closing, require_proofs};
@@ -9,6 +8,7 @@ use clap::Args;
 use conclave_client_lib::browse::Browser;
 use conclave_config::{Attribution, ExitCode};
 use conclave_consensus::clients::receipt::Demand;
+use conclave_verdict::Verified;
 use serde_json::{Value, json};
 use std::path::PathBuf;
 

@@ -14,6 +14,7 @@ const FILES: &[(&str, &str)] = embed![
     "api.js",
     "applications-events.js",
     "applications-form.js",
+    "applications-rows.js",
     "applications-versions.js",
     "applications.css",
     "applications.js",

@@ -6,20 +6,20 @@ use axum::routing::post;
 use axum::{Json, Router};
 use conclave_client_lib::browse::{Browser, ReceiptVersion};
 use conclave_config::text::decode;
-use conclave_consensus::clients::account::Account;
 use conclave_consensus::clients::receipt::Demand;
 use conclave_consensus::clients::receipt::{Facts, RECEIPT_BYTES_MAX, Receipt, RequestFacts};
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::execution::kv::{KeyChange, changes};
 use conclave_consensus::execution::sessions::RequestPosition;
 use conclave_crypto::envelope::Envelope;
+use conclave_verdict::{Place, Verified};
 use serde_json::{Value, json};
 
 use super::ledger::{Version, call_json, text, words};
 use super::site::{Problem, Reply, Site};
 use crate::cli::common::require_proofs;
 use crate::cli::common::sealed_values::HIDDEN;
-use crate::cli::proofs::facts::{self, Place, Verified};
+use crate::cli::proofs::facts;
 use crate::cli::proofs::summary::Summary;
 
 pub(super) fn routes() -> Router<Site> {
@@ -79,6 +79,9 @@ fn verdict(bytes: &[u8], genesis: &Genesis) -> Result<Value, Problem> {
     }
     let place = Place::of(facts);
     verdict["genuine"] = true.into();
+    let sentence = verified.verdict();
+    verdict["headline"] = sentence.words().concat().into();
+    verdict["in_vain"] = sentence.is_in_vain().into();
     verdict["account"] = facts::as_text(&verified).into();
     verdict["height"] = place.height.0.into();
     verdict["time_ms"] = place.timestamp.0.into();
@@ -101,9 +104,7 @@ fn request_json(facts: &RequestFacts, receipt: &Receipt) -> Value {
             (json!({"other": first}), others.len())
         }
     };
-    let account = Account::new(&verified.request.body, &verified.outcome);
     json!({
-        "in_vain": !account.is_executed(),
         "author": {"client": verified.request.client.to_string(), "organization": facts.organization},
         "call": call_json(&receipt.request, &receipt.result),
         "first": first,

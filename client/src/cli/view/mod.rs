@@ -15,6 +15,7 @@
 //! | `ledger*`       | keys, their changes and histories, blocks and receipts          |
 //! | `difference`    | what changed between two versions of a value                    |
 //! | `applications`  | deployments with their votes, and calls and queries             |
+//! | `tables`        | the rows of an application as a grid and as a file              |
 //! | `members`       | organizations, clients and proposals, and an owner's vote       |
 //! | `demonstration` | the story and the buttons of `conclave demo --view`             |
 //!
@@ -36,6 +37,7 @@ mod replay;
 mod server;
 mod signers;
 mod site;
+mod tables;
 mod timeline;
 
 use clap::Args;

@@ -32,7 +32,7 @@ use super::demonstration::{Ask, Demonstration};
 use super::members::Owner;
 use super::site::{Reply, Site};
 use super::{
-    applications, assets, chain, ledger, ledger_changes, ledger_receipts, members, replay,
+    applications, assets, chain, ledger, ledger_changes, ledger_receipts, members, replay, tables,
 };
 use crate::cli::output::Failure;
 
@@ -141,6 +141,7 @@ fn routes() -> Router<Site> {
         .route("/ask", post(ask))
         .route("/proof/{replica}", get(proof))
         .merge(applications::routes())
+        .merge(tables::routes())
         .merge(chain::routes())
         .merge(members::routes())
         .merge(replay::routes())

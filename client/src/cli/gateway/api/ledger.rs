@@ -1,6 +1,5 @@
 //! The routes of histories, blocks, receipts and proofs. Their JSON is that of the commands.
 
-use crate::cli::proofs::facts::Verified;
 use bytes::Bytes;
 use conclave_client_lib::browse::{Browser, HistoryCursor, HistoryOptions, ReceiptVersion};
 use conclave_config::text::decode;
@@ -8,6 +7,7 @@ use conclave_consensus::clients::receipt::AnyReceipt;
 use conclave_consensus::clients::receipt::Demand;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::sessions::RequestPosition;
+use conclave_verdict::Verified;
 use serde::de::IgnoredAny;
 use std::sync::Arc;
 

@@ -7,7 +7,6 @@ mod parameters;
 mod problem;
 mod sealed;
 
-use crate::cli::proofs::receipt_reading::demand;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use bytes::Bytes;
@@ -18,6 +17,7 @@ use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::applications::Kind;
 use conclave_consensus::execution::sessions::RequestPosition;
 use conclave_etcd::{EventStream, OwnResponse, OwnRoutes, Route};
+use conclave_verdict::demand;
 use futures_util::future::BoxFuture;
 use serde_json::value::RawValue;
 use std::sync::Arc;

@@ -5,6 +5,7 @@
 import { call } from "./api.js";
 import { eventItems } from "./applications-events.js";
 import { formCard } from "./applications-form.js";
+import { openRows } from "./applications-rows.js";
 import { versions } from "./applications-versions.js";
 import { foreign, h, redraw } from "./dom.js";
 import { card, legend, verdict } from "./frame.js";
@@ -18,7 +19,8 @@ const PAUSE_MS = 1000;
 
 function create() {
   let [picture, name, readAt] = [null, null, -Infinity];
-  const [head, foot, form, newest] = [verdict(), legend(), formCard(), newestOnly()];
+  const rows = h("button.rows", { hidden: true }, "Show its rows");
+  const [head, foot, form, newest] = [verdict(rows), legend(), formCard(), newestOnly()];
   const [names, runs] = [h("ul.tree.scroll"), h("ol.scrolls", { tabindex: 0, "aria-label": "Deployments" })];
   const [list, history] = [card("listed", names), card("deployments", runs)];
   const events = h("ol.scrolls", { tabindex: 0, "aria-label": "Newest events" });
@@ -46,6 +48,7 @@ function create() {
     const certainty = picture.proves ? "agreed" : "reported";
     [cards.hidden, guide.hidden] = [all.length === 0, all.length > 0];
     head.show(...sentences(read));
+    Object.assign(rows, { hidden: !chosen?.prefix, onclick: () => openRows(chosen) });
     list.head("Names", "", certainty);
     redraw(names, all, () => all.map(it => h("li",
       h("a.item", { href: address(it), title: it.application }, h("bdi.cut", it.application), h("small", it.state)))));

@@ -50,8 +50,7 @@ export function receiptCard() {
       if (checked.genuine) {
         const alter = h("button.link.small", { onclick: async () => check(await altered(file), file) }, "Change one letter and watch it fail");
         const whole = h("button.link.small.whole", { onclick: () => openAccount("All that it proves", checked.account) }, "Read it in full");
-        const [look, headline] = checked.in_vain ? ["refused", "This request had no effect."] : ["genuine", `This ${checked.disclosed || checked.input ? "disclosure" : "receipt"} is genuine.`];
-        say(look, headline, file.name, h("p", contents(checked)), h(".row", alter, whole));
+        say(checked.in_vain ? "refused" : "genuine", `${capital(checked.headline)}.`, file.name, h("p", contents(checked)), h(".row", alter, whole));
       } else {
         const back = original && h("button.link.small", { onclick: () => check(original) }, "Check the original again");
         say("fails", "This proves nothing.", file.name, h("p", foreign(`${capital(checked.reason)}.`)), back);

@@ -1,0 +1,79 @@
+//! Tells an outage, through which a mirror waits, from a failure that ends it.
+
+use conclave_client_lib::browse::BrowseError;
+use conclave_client_lib::{CallFailure, ClientError, ErrorKind};
+use conclave_config::ExitCode;
+use conclave_consensus::execution::kv::call::CallError;
+use std::error::Error as _;
+
+use crate::cli::output::Failure;
+
+/// The SQLSTATE codes and classes of a lost connection, a standby, an idle transaction, a deadlock, a lack of resources, a lock's
+/// timeout, a shutdown, and an IO error.
+const PASSING: [&str; 8] = ["08", "25006", "25P03", "40", "53", "55P03", "57", "58"];
+
+pub(super) enum Error {
+    Outage(Failure),
+    Fatal(Failure),
+}
+
+impl Error {
+    pub(super) fn refused(why: String) -> Self {
+        Self::Fatal(Failure::new(ExitCode::Refused, why))
+    }
+
+    pub(super) fn went_back() -> Self {
+        Self::refused("the ledger went back, as after a restore from backups, so the table may have writes that were lost; save what you need of it, and run the mirror once with --reload".to_owned())
+    }
+
+    fn new(passes: bool, failure: Failure) -> Self {
+        if passes { Self::Outage(failure) } else { Self::Fatal(failure) }
+    }
+}
+
+impl From<tokio_postgres::Error> for Error {
+    fn from(error: tokio_postgres::Error) -> Self {
+        let why = match (error.as_db_error(), error.source()) {
+            (Some(refusal), _) => refusal.message().to_owned(),
+            (None, Some(cause)) => format!("{error}: {cause}"),
+            (None, None) => error.to_string(),
+        };
+        let passes =
+            error.code().is_none_or(|state| PASSING.iter().any(|it| state.code().starts_with(it)));
+        Self::new(passes, Failure::new(ExitCode::Io, format!("PostgreSQL: {why}")))
+    }
+}
+
+impl From<ClientError> for Error {
+    fn from(error: ClientError) -> Self {
+        use ErrorKind::{Busy, LedgerWentBack, NotSent, OutcomeUnknown, Unreachable};
+        if error.kind() == LedgerWentBack {
+            return Self::went_back();
+        }
+        Self::new(
+            matches!(error.kind(), Unreachable | NotSent | OutcomeUnknown | Busy),
+            error.into(),
+        )
+    }
+}
+
+impl From<CallFailure> for Error {
+    fn from(failure: CallFailure) -> Self {
+        if let CallFailure::Client(error) = failure {
+            return error.into();
+        }
+        Self::new(
+            matches!(failure, CallFailure::Refused(CallError::Compacted { .. })),
+            failure.into(),
+        )
+    }
+}
+
+impl From<BrowseError> for Error {
+    fn from(error: BrowseError) -> Self {
+        if let BrowseError::Client(error) = error {
+            return error.into();
+        }
+        Self::new(!matches!(error, BrowseError::OlderRelease), error.into())
+    }
+}

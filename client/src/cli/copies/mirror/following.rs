@@ -1,0 +1,197 @@
+//! Moves a table from one revision of the ledger to a later one: by a watch where it can, and otherwise by a listing.
+
+use conclave_client_lib::browse::Browser;
+use conclave_client_lib::client::Client;
+use conclave_client_lib::{WatchError, WatchOptions, Watcher};
+use conclave_config::ExitCode;
+use conclave_consensus::execution::kv::call::{Entry, EventKind, Revision};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::error::Error;
+use super::table::{Progress, Table};
+use crate::cli::copies::source::Source;
+use crate::cli::import::meter::Meter;
+use crate::cli::output::{Failure, note};
+
+/// How long changes are gathered for one transaction.
+const GATHERING: Duration = Duration::from_millis(100);
+
+/// A transaction takes no further revision once its changes have so many bytes.
+const BATCH_BYTES: usize = 8 << 20;
+
+/// A watch reports its progress every five seconds. After this long without a word, the mirror asks why.
+const SILENCE: Duration = Duration::from_secs(15);
+
+pub(super) struct Follower<'a> {
+    source: &'a Source,
+    table: Table<'a>,
+    /// A recent state of the ledger.
+    tip: Progress,
+    /// The revision of the table; `None` if the keys have to be listed.
+    revision: Option<Revision>,
+    watcher: Option<Watcher>,
+}
+
+/// The changes of some whole revisions, with the last entry of each key; `None` if it was deleted.
+struct Batch {
+    changes: BTreeMap<Vec<u8>, Option<Entry>>,
+    revision: Revision,
+}
+
+impl<'a> Follower<'a> {
+    /// Checks that the ledger still has what the table shows, unless the user wants to `reload` it.
+    pub(super) async fn new(
+        source: &'a Source,
+        table: Table<'a>,
+        reload: bool,
+    ) -> Result<Self, Error> {
+        let (client, mut revision) = (&source.client, None);
+        let tip = read_tip(client, None).await?;
+        if let Some(stored) = table.progress().filter(|_| !reload) {
+            // A ledger that went back may have grown again. If the block is pruned, a listing is right in any case.
+            let block = Browser::open(client).await?.block_hash(stored.height).await.ok();
+            if tip.height < stored.height
+                || tip.revision < stored.revision
+                || block.is_some_and(|it| it != stored.block)
+            {
+                return Err(Error::went_back());
+            }
+            revision = (block.is_some() && table.is_decrypted() == source.decrypts)
+                .then_some(stored.revision);
+        }
+        Ok(Self { source, table, tip, revision, watcher: None })
+    }
+
+    /// Returns once the table has all that was written before this follower began.
+    pub(super) async fn catch_up(&mut self) -> Result<Revision, Error> {
+        let wanted = self.tip.revision;
+        loop {
+            self.step().await?;
+            if let Some(revision) = self.revision.filter(|it| *it >= wanted) {
+                return Ok(revision);
+            }
+        }
+    }
+
+    pub(super) async fn follow(&mut self) -> Result<(), Error> {
+        loop {
+            self.step().await?;
+        }
+    }
+
+    async fn step(&mut self) -> Result<(), Error> {
+        let Some(revision) = self.revision else { return self.list().await };
+        let client = &self.source.client;
+        let watcher = match &mut self.watcher {
+            Some(watcher) => watcher,
+            none => none.insert(watch(self.source, revision).await?),
+        };
+        match gather(watcher).await {
+            Ok(Some(batch)) => return self.apply(batch).await,
+            Ok(None) => watcher.request_progress().await?,
+            Err(WatchError::Compacted(_)) => {
+                note("the next changes were compacted, so the mirror lists all keys again");
+                (self.revision, self.watcher) = (None, None);
+            }
+            Err(stopped @ WatchError::Stopped) => {
+                // A read tells why.
+                client.barrier().await?;
+                return Err(Error::Outage(Failure::new(ExitCode::Error, stopped.to_string())));
+            }
+        }
+        Ok(())
+    }
+
+    async fn list(&mut self) -> Result<(), Error> {
+        self.tip = read_tip(&self.source.client, Some(self.tip)).await?;
+        let (mut pages, meter, mut count) =
+            (self.source.pages(Some(self.tip.revision)), Meter::new(0), 0);
+        self.table.begin().await?;
+        self.table.clear().await?;
+        let mut next = pages.next().await?;
+        while let Some(paged) = next {
+            count += paged.page.entries.len() as u64;
+            let entries = paged.page.entries.into_iter().map(|it| it.entry).collect();
+            (next, ()) = tokio::try_join!(async { Ok(pages.next().await?) }, self.put(entries))?;
+            meter.show(count);
+        }
+        meter.finish();
+        self.commit(self.tip.revision).await
+    }
+
+    async fn apply(&mut self, Batch { changes, revision }: Batch) -> Result<(), Error> {
+        let write = async {
+            self.table.begin().await?;
+            self.table
+                .delete(
+                    changes
+                        .iter()
+                        .filter(|(_, it)| it.is_none())
+                        .map(|(key, _)| &key[..])
+                        .collect(),
+                )
+                .await?;
+            self.put(changes.into_values().flatten().collect()).await
+        };
+        (self.tip, ()) = tokio::try_join!(read_tip(&self.source.client, Some(self.tip)), write)?;
+        self.commit(revision).await
+    }
+
+    async fn put(&self, mut entries: Vec<Entry>) -> Result<(), Error> {
+        for entry in &mut entries {
+            self.source.open_inputs(&mut entry.value).await?;
+        }
+        self.table.put(&entries).await
+    }
+
+    async fn commit(&mut self, revision: Revision) -> Result<(), Error> {
+        self.table.commit(Progress { revision, ..self.tip }).await?;
+        self.revision = Some(revision);
+        Ok(())
+    }
+}
+
+/// The ledger's revision, and a block whose hash covers it.
+async fn read_tip(client: &Client, known: Option<Progress>) -> Result<Progress, Error> {
+    let tip = client.barrier().await?;
+    let block = match known.filter(|it| it.height == tip.height) {
+        Some(known) => known.block,
+        None => Browser::open(client).await?.block_hash(tip.height).await?,
+    };
+    Ok(Progress { revision: tip.revision, height: tip.height, block })
+}
+
+async fn watch(source: &Source, after: Revision) -> Result<Watcher, Error> {
+    let options = WatchOptions {
+        start: Some(after.next()),
+        progress_notify: true,
+        ..WatchOptions::prefix(&source.prefix[..])
+    };
+    let watcher = source.client.watch(options).await?;
+    watcher.request_progress().await?;
+    Ok(watcher)
+}
+
+/// The next changes; `None` if the watch stays silent.
+async fn gather(watcher: &mut Watcher) -> Result<Option<Batch>, WatchError> {
+    let Ok(first) = timeout(SILENCE, watcher.next()).await else { return Ok(None) };
+    let (mut next, mut changes, mut bytes, end) =
+        (first?, BTreeMap::new(), 0, Instant::now() + GATHERING);
+    loop {
+        for event in &next.events {
+            let entry = &event.entry;
+            bytes += size_of::<Entry>() + entry.key.len() + entry.value.len();
+            changes
+                .insert(entry.key.clone(), (event.kind == EventKind::Put).then(|| entry.clone()));
+        }
+        if bytes < BATCH_BYTES
+            && let Ok(more) = timeout_at(end, watcher.next()).await
+        {
+            next = more?;
+        } else {
+            return Ok(Some(Batch { changes, revision: next.revision }));
+        }
+    }
+}

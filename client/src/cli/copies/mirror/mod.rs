@@ -1,0 +1,122 @@
+//! `conclave mirror`.
+//!
+//! All progress lives in the database, and changes in the same transaction as the rows. So every failure has the same remedy:
+//! connect again, and go on from what the database says.
+
+mod connection;
+mod error;
+mod following;
+mod settings;
+mod table;
+
+use clap::Args;
+use conclave_config::ExitCode;
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStrExt as _;
+use std::time::Duration;
+
+use super::source::Source;
+use crate::cli::common::{Common, closing};
+use crate::cli::output::{Failure, note, warn};
+use error::Error;
+use following::Follower;
+use settings::Settings;
+use table::{Name, Table};
+
+/// The pause between two attempts during an outage.
+const RETRY: Duration = Duration::from_secs(1);
+
+/// Arguments of `mirror`.
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Runs until it is interrupted. Once it has reached both sides, it waits through an outage of either."
+)]
+pub(crate) struct Mirror {
+    /// The beginning of the keys, such as invoices/inv/rows/
+    prefix: OsString,
+    /// The database: postgresql://USER@HOST/NAME. PGPASSWORD, PGSSLMODE and the like supply what it leaves out
+    #[arg(long, value_name = "URL")]
+    to: String,
+    /// The table, as NAME or SCHEMA.NAME [default: the prefix, as in invoices_inv_rows]
+    #[arg(long, value_name = "NAME", value_parser = Name::parse)]
+    table: Option<Name>,
+    /// Decrypts the sealed values and inputs that this home can read
+    #[arg(long)]
+    decrypt: bool,
+    /// Lists all keys again, also if the ledger went back
+    #[arg(long)]
+    reload: bool,
+    /// Ends when the table is current
+    #[arg(long)]
+    no_follow: bool,
+}
+
+/// What a mirror remembers from one attempt to the next.
+#[derive(Default)]
+struct Attempts {
+    /// Whether it has ever reached both sides. A failure before that is more likely a mistake than an outage.
+    has_started: bool,
+    /// The outage that it has reported.
+    reported: Option<String>,
+}
+
+impl Mirror {
+    pub(crate) fn run(self, common: &Common) -> Result<ExitCode, Failure> {
+        let settings =
+            Settings::new(&self.to, |name| std::env::var(name).ok()).map_err(Failure::invalid)?;
+        let name = self
+            .table
+            .clone()
+            .map_or_else(|| Name::of_prefix(self.prefix.as_bytes()), Ok)
+            .map_err(Failure::invalid)?;
+        let no_follow = self.no_follow;
+        let mirror = async {
+            let source =
+                Source::new(&common.connect()?, self.prefix.as_bytes().to_vec(), self.decrypt);
+            closing(&source.client, self.persist(&source, &settings, &name))
+                .await
+                .map(|()| ExitCode::Ok)
+        };
+        if no_follow { common.block_on(mirror) } else { common.serve(mirror) }
+    }
+
+    async fn persist(
+        mut self,
+        source: &Source,
+        settings: &Settings,
+        name: &Name,
+    ) -> Result<(), Failure> {
+        let mut attempts = Attempts::default();
+        loop {
+            match self.attempt(source, settings, name, &mut attempts).await {
+                Ok(()) => return Ok(()),
+                Err(Error::Outage(Failure { message, .. }))
+                    if attempts.has_started && !self.no_follow =>
+                {
+                    if attempts.reported.as_ref() != Some(&message) {
+                        warn(&format!("the mirror waits: {message}"));
+                    }
+                    attempts.reported = Some(message);
+                    tokio::time::sleep(RETRY).await;
+                }
+                Err(Error::Outage(failure) | Error::Fatal(failure)) => return Err(failure),
+            }
+        }
+    }
+
+    async fn attempt(
+        &mut self,
+        source: &Source,
+        settings: &Settings,
+        name: &Name,
+        attempts: &mut Attempts,
+    ) -> Result<(), Error> {
+        let table = Table::open(connection::open(settings).await?, name, source).await?;
+        let mut follower = Follower::new(source, table, self.reload).await?;
+        attempts.has_started = true;
+        let revision = follower.catch_up().await?;
+        (self.reload, attempts.reported) = (false, None);
+        note(&format!("the table {name} is current, at revision {revision}"));
+        if self.no_follow { Ok(()) } else { follower.follow().await }
+    }
+}

@@ -1,0 +1,284 @@
+//! A mirror's two tables: NAME has the rows, and NAME_mirror has one row that says what they are a copy of.
+
+use conclave_client_lib::text::escaped;
+use conclave_config::ExitCode;
+use conclave_consensus::common::types::Sequence;
+use conclave_consensus::execution::kv::call::{Entry, Revision};
+use conclave_crypto::{Digest, digest};
+use conclave_records::jsonb;
+use std::fmt;
+use tokio_postgres::Client;
+use tokio_postgres::error::SqlState;
+
+use super::error::Error;
+use crate::cli::copies::source::Source;
+use crate::cli::output::Failure;
+
+const SUFFIX: &str = "_mirror";
+
+/// PostgreSQL cuts a longer name in silence.
+const NAME_BYTES_MAX: usize = 63 - SUFFIX.len();
+
+/// The name of a table. It has only characters that mean nothing between quotation marks.
+#[derive(Clone, Debug)]
+pub(super) struct Name {
+    schema: Option<String>,
+    table: String,
+}
+
+/// The revision that a table shows, and a block at or after it by which the mirror recognises the ledger.
+#[derive(Clone, Copy)]
+pub(super) struct Progress {
+    pub(super) revision: Revision,
+    pub(super) height: Sequence,
+    pub(super) block: Digest,
+}
+
+/// A connection that holds the lock of a table. Dropping it rolls back an open transaction.
+pub(super) struct Table<'a> {
+    database: Client,
+    source: &'a Source,
+    name: &'a Name,
+    /// The quoted names of the two tables.
+    rows: String,
+    state: String,
+    /// What was committed last, and whether it was decrypted; `None` before the table exists.
+    stored: Option<(Progress, bool)>,
+}
+
+impl Name {
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
+        let (schema, table) =
+            text.split_once('.').map_or((None, text), |(schema, table)| (Some(schema), table));
+        let is_plain = |part: &str| {
+            part.len() <= NAME_BYTES_MAX
+                && part.starts_with(|it: char| !it.is_ascii_digit())
+                && part.bytes().all(|it| matches!(it, b'a'..=b'z' | b'0'..=b'9' | b'_'))
+        };
+        if !(is_plain(table) && schema.is_none_or(is_plain)) {
+            return Err(format!(
+                "expected at most {NAME_BYTES_MAX} of a-z, 0-9 and _, with no digit first"
+            ));
+        }
+        Ok(Self { schema: schema.map(str::to_owned), table: table.to_owned() })
+    }
+
+    pub(super) fn of_prefix(prefix: &[u8]) -> Result<Self, String> {
+        let name =
+            String::from_utf8_lossy(prefix).to_lowercase().replace(['/', '-', '.', ' '], "_");
+        Self::parse(name.trim_matches('_')).map_err(|_| {
+            "this prefix cannot be the name of a table; give one with --table".to_owned()
+        })
+    }
+}
+
+impl fmt::Display for Name {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.schema.iter().try_for_each(|schema| write!(f, "{schema}."))?;
+        f.write_str(&self.table)
+    }
+}
+
+impl<'a> Table<'a> {
+    /// Takes the table's lock, and checks that the table is absent or a copy of this source.
+    pub(super) async fn open(
+        database: Client,
+        name: &'a Name,
+        source: &'a Source,
+    ) -> Result<Self, Error> {
+        let about = "SELECT current_setting('server_encoding'), quote_ident(coalesce($1::text, current_schema(), 'public'))";
+        let about = database.query_one(about, &[&name.schema]).await?;
+        let (encoding, schema): (&str, &str) = (about.try_get(0)?, about.try_get(1)?);
+        if encoding != "UTF8" {
+            return Err(Error::refused(format!(
+                "the database has the encoding {encoding}, which lacks characters that a value may have; use one in UTF8"
+            )));
+        }
+        let [rows, state] =
+            ["", SUFFIX].map(|suffix| format!("{schema}.\"{}{suffix}\"", name.table));
+        let mut table = Self { database, source, name, rows, state, stored: None };
+        table.lock().await?;
+        table.stored = table.read_state().await?;
+        Ok(table)
+    }
+
+    pub(super) fn progress(&self) -> Option<Progress> {
+        self.stored.map(|(progress, _)| progress)
+    }
+
+    pub(super) fn is_decrypted(&self) -> bool {
+        self.stored.is_some_and(|(_, is_decrypted)| is_decrypted)
+    }
+
+    /// Begins a transaction. The first one makes the tables, so that nobody sees them before they show a revision.
+    pub(super) async fn begin(&self) -> Result<(), Error> {
+        let Self { database, rows, state, .. } = self;
+        database.batch_execute("BEGIN").await?;
+        if self.stored.is_some() {
+            return Ok(());
+        }
+        // A key may be too long for a B-tree, so the primary key is its hash.
+        let tables = format!(
+            "CREATE TABLE {rows} (key text, value jsonb, version bigint NOT NULL, revision bigint NOT NULL,
+                value_text text, value_bytes bytea, key_bytes bytea, key_sha256 bytea PRIMARY KEY);
+            CREATE INDEX ON {rows} USING hash (key);
+            CREATE TABLE IF NOT EXISTS {state} (revision bigint, updated timestamptz, cluster text, prefix bytea,
+                decrypted boolean, height bigint, block text, conclave_table regclass PRIMARY KEY);
+            DELETE FROM {state}"
+        );
+        database.batch_execute(&tables).await?;
+        let first = format!(
+            "INSERT INTO {state} (cluster, prefix, conclave_table) VALUES ($1, $2, to_regclass($3))"
+        );
+        Ok(database
+            .execute(&first, &[&self.cluster(), &self.source.prefix, rows])
+            .await
+            .map(drop)?)
+    }
+
+    /// TRUNCATE would block readers, and show an empty table to those with an older snapshot.
+    pub(super) async fn clear(&self) -> Result<(), Error> {
+        Ok(self.database.batch_execute(&format!("DELETE FROM {}", self.rows)).await?)
+    }
+
+    pub(super) async fn delete(&self, keys: Vec<&[u8]>) -> Result<(), Error> {
+        let delete = format!(
+            "DELETE FROM {} WHERE key_sha256 = ANY (ARRAY(SELECT sha256(k) FROM unnest($1::bytea[]) k))",
+            self.rows
+        );
+        Ok(self.database.execute(&delete, &[&keys]).await.map(drop)?)
+    }
+
+    /// Writes entries with different keys. A key or value goes into the first column that can hold it: JSON, text or bytes.
+    pub(super) async fn put(&self, entries: &[Entry]) -> Result<(), Error> {
+        let upsert = format!(
+            "INSERT INTO {} (key_sha256, key, key_bytes, value, value_text, value_bytes, version, revision)
+            SELECT sha256(k), CASE WHEN k_is_text THEN convert_from(k, 'UTF8') END, CASE WHEN NOT k_is_text THEN k END,
+                CASE kind WHEN 'json' THEN convert_from(v, 'UTF8')::jsonb END, CASE kind WHEN 'text' THEN convert_from(v, 'UTF8') END,
+                CASE kind WHEN 'bytes' THEN v END, version, revision
+            FROM unnest($1::bytea[], $2::boolean[], $3::bytea[], $4::text[], $5::bigint[], $6::bigint[])
+                AS given (k, k_is_text, v, kind, version, revision)
+            ON CONFLICT (key_sha256) DO UPDATE SET (value, value_text, value_bytes, version, revision) =
+                (excluded.value, excluded.value_text, excluded.value_bytes, excluded.version, excluded.revision)",
+            self.rows
+        );
+        let kind = |value| {
+            as_text(value).map_or("bytes", |it| if jsonb::fits(it) { "json" } else { "text" })
+        };
+        let (keys, are_text): (Vec<_>, Vec<_>) =
+            entries.iter().map(|it| (&it.key, as_text(&it.key).is_some())).unzip();
+        let (values, kinds): (Vec<_>, Vec<_>) =
+            entries.iter().map(|it| (&it.value, kind(&it.value))).unzip();
+        let (versions, revisions): (Vec<_>, Vec<_>) = entries
+            .iter()
+            .map(|it| (it.version.cast_signed(), it.mod_revision.0.cast_signed()))
+            .unzip();
+        Ok(self
+            .database
+            .execute(&upsert, &[&keys, &are_text, &values, &kinds, &versions, &revisions])
+            .await
+            .map(drop)?)
+    }
+
+    /// Commits only if the tables are as this mirror left them. The lock does not keep a user from restoring a dump.
+    pub(super) async fn commit(&mut self, progress: Progress) -> Result<(), Error> {
+        let update = format!(
+            "UPDATE {} SET (revision, height, block, decrypted, updated) = ($1, $2, $3, $4, now())
+            WHERE revision IS NOT DISTINCT FROM $5 AND conclave_table = to_regclass($6)",
+            self.state
+        );
+        let [revision, height] = [progress.revision.0, progress.height.0].map(u64::cast_signed);
+        let (block, before) =
+            (progress.block.to_string(), self.progress().map(|it| it.revision.0.cast_signed()));
+        if self
+            .database
+            .execute(
+                &update,
+                &[&revision, &height, &block, &self.source.decrypts, &before, &self.rows],
+            )
+            .await?
+            != 1
+        {
+            return Err(self.contended());
+        }
+        self.database.batch_execute("COMMIT").await?;
+        self.stored = Some((progress, self.source.decrypts));
+        Ok(())
+    }
+
+    /// The lock ends with its session. The server needs a moment to notice a killed mirror, and probes for one that has vanished.
+    async fn lock(&self) -> Result<(), Error> {
+        let id = i64::from_le_bytes(
+            *digest("mirror", &[self.rows.as_bytes()]).as_bytes().first_chunk().expect("32 bytes"),
+        );
+        let lock = format!(
+            "SET tcp_keepalives_idle = 10; SET tcp_keepalives_interval = 5; SET tcp_keepalives_count = 4; SET tcp_user_timeout = 30000;
+            SET statement_timeout = 0; SET lock_timeout = '3s'; SELECT pg_advisory_lock({id}); RESET lock_timeout"
+        );
+        self.database.batch_execute(&lock).await.map_err(|error| {
+            if error.code() == Some(&SqlState::LOCK_NOT_AVAILABLE) {
+                self.contended()
+            } else {
+                error.into()
+            }
+        })
+    }
+
+    async fn read_state(&self) -> Result<Option<(Progress, bool)>, Error> {
+        let Self { database, name, rows, state, .. } = self;
+        let refused = |why: &str| {
+            Error::refused(format!("the table {name}{why}; choose another one with --table"))
+        };
+        let foreign = |suffix| refused(&format!("{suffix} was not made by a mirror"));
+        let found = "SELECT to_regclass($1) IS NOT NULL, to_regclass($2) IS NOT NULL,
+            EXISTS (SELECT FROM pg_attribute WHERE attrelid = to_regclass($2) AND attname = 'conclave_table')";
+        let found = database.query_one(found, &[rows, state]).await?;
+        let (has_rows, has_state, is_ours): (bool, bool, bool) =
+            (found.try_get(0)?, found.try_get(1)?, found.try_get(2)?);
+        if (has_rows || has_state) && !is_ours {
+            return Err(foreign(if has_rows { "" } else { SUFFIX }));
+        }
+        if !has_rows {
+            return Ok(None);
+        }
+        let stored = database
+            .query_opt(
+                &format!("SELECT * FROM {state} WHERE conclave_table = to_regclass($1)"),
+                &[rows],
+            )
+            .await?;
+        let stored = stored.ok_or_else(|| foreign(""))?;
+        let (cluster, prefix): (&str, &[u8]) =
+            (stored.try_get("cluster")?, stored.try_get("prefix")?);
+        if cluster != self.cluster() {
+            return Err(refused(&format!(" mirrors another cluster, {cluster}")));
+        }
+        if prefix != self.source.prefix {
+            return Err(refused(&format!(" mirrors another prefix, {}", escaped(prefix, 80))));
+        }
+        let number = |column| stored.try_get(column).map(i64::cast_unsigned);
+        let block = stored.try_get::<_, &str>("block")?.parse().map_err(|_| foreign(SUFFIX))?;
+        let progress = Progress {
+            revision: Revision(number("revision")?),
+            height: Sequence(number("height")?),
+            block,
+        };
+        Ok(Some((progress, stored.try_get("decrypted")?)))
+    }
+
+    fn cluster(&self) -> String {
+        self.source.client.genesis().cluster().to_string()
+    }
+
+    /// After an outage, the other one may be this mirror's own earlier session.
+    fn contended(&self) -> Error {
+        Error::Outage(Failure::new(
+            ExitCode::Refused,
+            format!("another mirror writes the table {}", self.name),
+        ))
+    }
+}
+
+fn as_text(bytes: &[u8]) -> Option<&str> {
+    str::from_utf8(bytes).ok().filter(|text| !text.contains('\0'))
+}

@@ -1,0 +1,6 @@
+//! The commands that copy a prefix for people who do not run Conclave's programs.
+
+pub(super) mod export;
+pub(super) mod mirror;
+pub(super) mod source;
+pub(super) mod spool;

@@ -1,0 +1,253 @@
+//! Checks the auditor's files as `conclave receipt verify` and `conclave token verify` do.
+
+use conclave_config::genesis::{self, fingerprint};
+use conclave_consensus::clients::lock::{Fence, VerifiedToken, claimed_in};
+use conclave_consensus::clients::receipt::{
+    AnyReceipt, Demand, DemandError, Facts, RECEIPT_BYTES_MAX, ReceiptError, SignerCount,
+};
+use conclave_consensus::common::membership::Genesis;
+use conclave_consensus::execution::kv::call::Revision;
+use conclave_verdict::{Place, Verdict, Verified, demand, fault_of_age, require_proofs, text_of};
+use serde::Deserialize;
+use sha2::{Digest as _, Sha256};
+use std::path::Path;
+use std::time::Duration;
+
+use crate::document::Document;
+use crate::records::{self, Records};
+use crate::report::{Report, Section, Span, State, spans, visible};
+use crate::signers;
+
+/// The contents of the chosen files.
+#[derive(Default)]
+pub(crate) struct Files {
+    pub(crate) receipt: Vec<u8>,
+    pub(crate) genesis: Vec<u8>,
+    pub(crate) pin: Vec<u8>,
+    pub(crate) document: Sha256,
+}
+
+/// The fields of the page's form as they were typed, with the names of the chosen files. An empty one is not set.
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Form {
+    receipt: String,
+    genesis: String,
+    pin: String,
+    document: String,
+    fingerprint: String,
+    signers: String,
+    signed_by: String,
+    max_age_s: String,
+    lock: String,
+    at_least: String,
+    now_ms: u64,
+}
+
+/// A reason why nothing is proven, and what to do about it.
+#[derive(Clone, Copy)]
+struct Cause(&'static str, &'static str);
+
+const ASK_AGAIN: &str = "Ask the sender for the original file, as an attachment. This result does not show that the request never happened.";
+const TOO_LARGE: Cause = Cause(
+    "the file has more than 64 MiB, which no receipt has",
+    "Choose the receipt, a small file whose name usually ends in .json.",
+);
+const NO_RECEIPT: Cause = Cause("the file is not a receipt, or is damaged or cut off", ASK_AGAIN);
+const ALTERED: Cause = Cause("the receipt was damaged or altered", ASK_AGAIN);
+const OTHER_LEDGER: Cause = Cause(
+    "the receipt and the genesis file are of different ledgers",
+    "Ask a member for the genesis file of the receipt’s ledger.",
+);
+const NO_GENESIS: Cause =
+    Cause("the genesis file cannot be used", "Ask a member for the file genesis.toml.");
+const FINGERPRINT: Cause = Cause(
+    "the genesis file has another fingerprint than the one you typed",
+    "Check what you typed. If it is right, get the genesis file from the member who told you the fingerprint.",
+);
+const NO_PIN: Cause =
+    Cause("the receipt that you trust does not verify", "Remove it, or choose another one.");
+const CONTRADICTS: Cause = Cause(
+    "the receipt contradicts the one that you trust",
+    "Keep both files and tell the members, since one of the two is forged.",
+);
+const DEMAND: Cause = Cause(
+    "the receipt does not meet your demands",
+    "Check your demands, or ask the sender for a newer receipt or one with more signers.",
+);
+const NO_TOKEN: Cause = Cause(
+    "the file is not a valid token of this lock",
+    "Ask the holder of the lock for its token file.",
+);
+
+/// A cause with the verifier's exact message.
+struct Failure(Cause, String);
+
+impl Cause {
+    fn with(self, message: impl ToString) -> Failure {
+        Failure(self, message.to_string())
+    }
+}
+
+pub(crate) fn check(files: &Files, form: &Form) -> Report {
+    if form.genesis.is_empty() {
+        return Report::default();
+    }
+    let genesis = match read_genesis(&files.genesis, &form.genesis) {
+        Ok(genesis) => genesis,
+        Err(why) => return NO_GENESIS.with(why).into(),
+    };
+    let report = prove(files, form, &genesis).unwrap_or_else(Report::from);
+    Report { fingerprint: Some(fingerprint(&genesis.cluster())), ..report }
+}
+
+fn read_genesis(bytes: &[u8], name: &str) -> Result<Genesis, String> {
+    if bytes.len() as u64 > genesis::FILE_BYTES_MAX {
+        return Err("it is too large for a genesis".to_owned());
+    }
+    let genesis =
+        genesis::parse(Path::new(name), &text_of(bytes)?).map_err(|error| error.to_string())?;
+    require_proofs(&genesis, "receipts").map(|()| genesis)
+}
+
+fn prove(files: &Files, form: &Form, genesis: &Genesis) -> Result<Report, Failure> {
+    let is_compared = compare(&form.fingerprint, genesis)?;
+    if form.receipt.is_empty() {
+        return Ok(Report::default());
+    }
+    if files.receipt.len() > RECEIPT_BYTES_MAX {
+        return Err(TOO_LARGE.with(""));
+    }
+    let text = text_of(&files.receipt).map_err(|why| NO_RECEIPT.with(why))?;
+    let pin = (!form.pin.is_empty()).then(|| read_pin(&files.pin, genesis)).transpose()?;
+    let verified = verify(&text, form, genesis, pin.as_slice())?;
+    let token = token(&verified, form, genesis, pin.as_ref())?;
+    let verdict = if token.is_some() { Verdict::Held } else { verified.verdict() };
+    let document = (!form.document.is_empty())
+        .then(|| Document::new(&form.document, files.document.clone().finalize().into()));
+    let Records { sections, account, lacks_document } =
+        records::of(&verified, verdict, token, document);
+
+    let condition = if is_compared {
+        "For the ledger whose fingerprint you have compared,"
+    } else {
+        "If a member you trust confirms this ledger’s fingerprint,"
+    };
+    let [subject, outcome] = verdict.words();
+    let mut end = spans!["on the word of "];
+    end.extend(signers::listed(&verified));
+    if lacks_document {
+        end.extend(spans![", ", Span::Alarm("but it proves nothing about your document")]);
+    }
+    end.push(".".into());
+    Ok(Report {
+        state: if verdict.is_in_vain() { State::Refusal } else { State::Proven },
+        headline: [
+            spans![condition],
+            spans!["it is proven that ", subject, Span::Strong(outcome), ","],
+            end,
+        ],
+        fingerprint: None,
+        is_compared,
+        sections,
+        account,
+        signers: signers::weighed(&verified, genesis, pin.as_slice()),
+        limits: records::limits(verdict),
+    })
+}
+
+/// Whether the whole fingerprint was typed. Its right beginning is no failure, since the auditor may still be typing.
+fn compare(typed: &str, genesis: &Genesis) -> Result<bool, Failure> {
+    let digits = |text: &str| text.to_lowercase().replace(|it: char| !it.is_alphanumeric(), "");
+    let (typed, cluster) = (digits(typed), genesis.cluster());
+    if !cluster.to_string().starts_with(&typed) {
+        return Err(FINGERPRINT.with(""));
+    }
+    Ok(typed.starts_with(&digits(&fingerprint(&cluster))))
+}
+
+fn read_pin(bytes: &[u8], genesis: &Genesis) -> Result<AnyReceipt, Failure> {
+    let text = text_of(bytes).map_err(|why| NO_PIN.with(why))?;
+    let pin =
+        Verified::of(&text, genesis, &[], &Demand::default()).map_err(|why| NO_PIN.with(why))?;
+    Ok(pin.file.receipt().clone())
+}
+
+fn verify<'a>(
+    text: &str,
+    form: &Form,
+    genesis: &'a Genesis,
+    pins: &[AnyReceipt],
+) -> Result<Verified<'a>, Failure> {
+    let count = (!form.signers.is_empty()).then_some(SignerCount::Quorum);
+    let signer = Some(form.signed_by.trim().to_owned()).filter(|it| !it.is_empty());
+    let verified = Verified::of(text, genesis, pins, &demand(count, signer.as_slice(), genesis)?)?;
+    let [now, window] = [form.now_ms, genesis.limits.clock_window_ms].map(Duration::from_millis);
+    let time = Place::of(&verified.facts).timestamp;
+    match number(&form.max_age_s)?
+        .and_then(|it| fault_of_age(time, now, Duration::from_secs(it), window))
+    {
+        Some(why) => Err(DEMAND.with(format!("it {why}"))),
+        None => Ok(verified),
+    }
+}
+
+/// The lock and its token, if the file is a token file or the auditor demands a token.
+fn token(
+    verified: &Verified<'_>,
+    form: &Form,
+    genesis: &Genesis,
+    pin: Option<&AnyReceipt>,
+) -> Result<Option<(Vec<u8>, VerifiedToken)>, Failure> {
+    let (file, at_least) = (verified.file.receipt(), number(&form.at_least)?);
+    if !matches!(file, AnyReceipt::Token(_)) && form.lock.is_empty() && at_least.is_none() {
+        return Ok(None);
+    }
+    let lock = match &verified.facts {
+        Facts::Request(facts) if form.lock.is_empty() => {
+            claimed_in(&facts.receipt).unwrap_or_default()
+        }
+        _ => form.lock.clone().into_bytes(),
+    };
+    let mut fence = Fence::new(genesis.clone(), &lock, Revision(at_least.unwrap_or(0)));
+    if let Some(pin) = pin {
+        fence.pin(pin.to_json().as_bytes()).map_err(|why| NO_PIN.with(why))?;
+    }
+    Ok(Some((lock, fence.verify(file.to_json().as_bytes()).map_err(|why| NO_TOKEN.with(why))?)))
+}
+
+fn number(typed: &str) -> Result<Option<u64>, Failure> {
+    let parsed = Some(typed.trim()).filter(|it| !it.is_empty()).map(str::parse);
+    parsed.transpose().map_err(|_| DEMAND.with(format!("{typed} is not a whole number")))
+}
+
+impl From<DemandError> for Failure {
+    fn from(error: DemandError) -> Self {
+        let cause = match &error {
+            DemandError::Receipt(ReceiptError::Text(_)) => NO_RECEIPT,
+            DemandError::Receipt(ReceiptError::Cluster { .. }) => OTHER_LEDGER,
+            DemandError::Receipt(ReceiptError::Pin { .. }) => CONTRADICTS,
+            DemandError::Receipt(_) => ALTERED,
+            _ => DEMAND,
+        };
+        cause.with(error)
+    }
+}
+
+impl From<Failure> for Report {
+    fn from(Failure(Cause(reason, advice), message): Failure) -> Self {
+        let mut sections = vec![Section { title: "What to do", lines: vec![spans![advice]] }];
+        if !message.is_empty() {
+            sections.push(Section {
+                title: "Exact message",
+                lines: vec![spans![Span::Quoted(visible(&message))]],
+            });
+        }
+        let headline = [
+            spans![],
+            spans![Span::Alarm("Nothing is proven"), ","],
+            spans!["because ", reason, "."],
+        ];
+        Self { state: State::NotProven, headline, sections, ..Self::default() }
+    }
+}

@@ -1,0 +1,55 @@
+//! The WebAssembly module of `verify.html`. It decides and words everything, and the page's script only draws its `Report`.
+//!
+//! For each check the script makes a new instance. It passes each file in parts, by [`buffer`] and [`append`], and then calls
+//! [`check`]. So a panic, which ends an instance, leaves nothing behind.
+
+mod checking;
+mod document;
+mod records;
+mod report;
+mod signers;
+
+use checking::Files;
+use conclave_consensus::clients::receipt::RECEIPT_BYTES_MAX;
+use sha2::Digest as _;
+use std::cell::RefCell;
+
+thread_local! {
+    static BUFFER: RefCell<Vec<u8>> = RefCell::default();
+    static FILES: RefCell<Files> = RefCell::default();
+}
+
+/// Gives the buffer this length, and returns its address.
+#[expect(unsafe_code, reason = "an export")]
+#[unsafe(no_mangle)]
+pub extern "C" fn buffer(length: usize) -> *mut u8 {
+    BUFFER.with_borrow_mut(|bytes| {
+        bytes.resize(length, 0);
+        bytes.as_mut_ptr()
+    })
+}
+
+/// Appends the buffer to the receipt (0), the genesis (1), the pin (2) or the document (3). Returns false once the file is too long.
+#[expect(unsafe_code, reason = "an export")]
+#[unsafe(no_mangle)]
+pub extern "C" fn append(file: usize) -> bool {
+    FILES.with_borrow_mut(|Files { receipt, genesis, pin, document }| {
+        let Some(bytes) = [receipt, genesis, pin].into_iter().nth(file) else {
+            document.update(BUFFER.take());
+            return true;
+        };
+        bytes.extend(BUFFER.take());
+        bytes.len() <= RECEIPT_BYTES_MAX
+    })
+}
+
+/// Replaces the JSON of a `Form` in the buffer by that of a `Report`, and returns its length.
+#[expect(unsafe_code, reason = "an export")]
+#[unsafe(no_mangle)]
+pub extern "C" fn check() -> usize {
+    BUFFER.with_borrow_mut(|bytes| {
+        let form = serde_json::from_slice(bytes).expect("the page's own JSON");
+        *bytes = serde_json::to_vec(&checking::check(&FILES.take(), &form)).expect("plain fields");
+        bytes.len()
+    })
+}

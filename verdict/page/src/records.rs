@@ -1,0 +1,291 @@
+//! Describes what a verified file records.
+
+use conclave_config::date;
+use conclave_consensus::clients::account::{self, Account, Effect};
+use conclave_consensus::clients::json_fields::{self, Lists};
+use conclave_consensus::clients::lock::VerifiedToken;
+use conclave_consensus::clients::receipt::{Facts, Receipt, RequestFacts, ValueFacts};
+use conclave_consensus::common::outcome::Outcome;
+use conclave_consensus::execution::applications::{Answer, Kind, Request};
+use conclave_consensus::execution::kv::{KeyChange, changes};
+use conclave_crypto::envelope::Envelope;
+use conclave_verdict::{Place, Verdict, Verified};
+use serde_json::value::RawValue;
+
+use crate::document::Document;
+use crate::report::{Line, Section, Span, cut, literal, name, quoted, spans, visible};
+
+/// The most fields of one value, and the most changes, that are shown outside of the whole account.
+const SHOWN_MAX: usize = 40;
+
+/// The description of a file.
+#[derive(Default)]
+pub(crate) struct Records {
+    pub(crate) sections: Vec<Section>,
+    pub(crate) account: String,
+    /// Whether the auditor has given a document that the file does not confirm.
+    pub(crate) lacks_document: bool,
+}
+
+/// A description that is being written.
+struct Draft<'a> {
+    records: Records,
+    verdict: Verdict,
+    document: Option<Document<'a>>,
+}
+
+pub(crate) fn of(
+    verified: &Verified<'_>,
+    verdict: Verdict,
+    token: Option<(Vec<u8>, VerifiedToken)>,
+    document: Option<Document<'_>>,
+) -> Records {
+    let mut draft = Draft { records: Records::default(), verdict, document };
+    let place = Place::of(&verified.facts);
+    let time = date(place.timestamp).replace('T', " at ").replace('Z', " UTC");
+    draft.add("When", [spans![format!("{time} by the ledger’s clock, in block {}", place.height)]]);
+    match &verified.facts {
+        Facts::Value(facts) => draft.value(facts),
+        Facts::Request(facts) => {
+            let account = Account::new(&facts.receipt.request.body, &facts.receipt.outcome);
+            draft.records.account = account.outline(usize::MAX);
+            match token {
+                Some((lock, token)) => draft.token(&lock, &token),
+                None => draft.request(
+                    facts,
+                    verified.file.receipt().request().expect("it proves one"),
+                    &account,
+                ),
+            }
+        }
+    }
+    draft.disclosure(verified);
+    let Draft { mut records, document, .. } = draft;
+    records.account += &format!("block: {}\n", place.hash);
+    for signer in verified.signers() {
+        records.account += &format!("attested by: {}\n", account::quoted(&signer.to_string()));
+    }
+    records.lacks_document = document.as_ref().is_some_and(|it| !it.is_found());
+    records.sections.extend(document.map(Document::section));
+    records
+}
+
+/// What a file with this verdict does not prove.
+pub(crate) fn limits(verdict: Verdict) -> Vec<&'static str> {
+    let (person, afterwards) =
+        ("Which person used the key, or in what role.", "What happened afterwards.");
+    let [first, second] = match verdict {
+        Verdict::Executed | Verdict::Queried => [person, afterwards],
+        Verdict::Recorded => ["That a proposal has passed, unless the result says so.", afterwards],
+        Verdict::Refused | Verdict::Otherwise => [person, "That another attempt failed too."],
+        Verdict::Repeated => {
+            [person, "That the earlier request was carried out. It may have been refused."]
+        }
+        Verdict::Value => ["Who wrote the value.", "That the key still has this value."],
+        Verdict::Absent => ["That the key never existed.", afterwards],
+        Verdict::Held => [person, "That the lock is still held."],
+    };
+    vec!["That a quoted text or a document is true.", first, second]
+}
+
+impl Draft<'_> {
+    fn request(&mut self, facts: &RequestFacts, receipt: &Receipt, account: &Account) {
+        match account.effect() {
+            Effect::Refused(why) => self.add("Refused because", [spans![quoted(why)]]),
+            Effect::Repeated(height) => self.add("Result", [spans![format!("It changed nothing. Ask for the receipt of the first attempt, in block {height}.")]]),
+            _ => {}
+        }
+        let client = facts.receipt.request.client;
+        self.records.account += &format!("client: {client}\n");
+        self.add(
+            "Sent by",
+            [match &facts.organization {
+                Some(organization) => spans!["A key registered to ", name(organization)],
+                None => spans![
+                    format!("The key {client}, whose "),
+                    Span::Strong("organization is not proven")
+                ],
+            }],
+        );
+        let changes = changes(&receipt.request, &receipt.result);
+        match receipt.request.operations().and_then(Request::decode) {
+            Some(call) => self.call(&call, facts),
+            None if self.verdict == Verdict::Executed && !changes.is_empty() => {
+                self.changes(&changes)
+            }
+            None => {
+                let outline = account.outline(100);
+                let shown =
+                    Vec::from_iter(outline.lines().take(SHOWN_MAX).map(|it| cut(it.to_owned())));
+                self.add(
+                    "Request",
+                    [
+                        spans![Span::Quoted(shown.join("\n"))],
+                        left_out(outline.lines().count(), "lines"),
+                    ],
+                );
+            }
+        }
+        for (key, change) in &changes {
+            if let KeyChange::Put { value, .. } = change {
+                self.seek(value, || spans!["the value written to ", quoted(key)]);
+            }
+        }
+    }
+
+    fn call(&mut self, call: &Request<'_>, facts: &RequestFacts) {
+        let application =
+            call.application.split_once('#').map_or(call.application, |(name, _)| name);
+        let version =
+            facts.application.as_ref().map_or(", whose version is not proven".to_owned(), |it| {
+                format!(", version {}", it.version)
+            });
+        let kind = if call.kind == Kind::Call { "A call" } else { "A query" };
+        self.add(
+            "Request",
+            [
+                spans![kind, " of the application ", quoted(application), version],
+                shown(call.json.as_bytes()),
+            ],
+        );
+        // Anybody can ask about any document.
+        if call.kind == Kind::Call {
+            self.seek(call.json.as_bytes(), || spans!["the request"]);
+        }
+        if let Outcome::Executed(result) = &facts.receipt.outcome
+            && let Some(Answer { reply: Ok(reply), .. }) = Answer::decode(result)
+        {
+            self.add("Reply", [shown(reply.as_bytes())]);
+            self.seek(reply.as_bytes(), || spans!["the reply"]);
+        }
+    }
+
+    fn changes(&mut self, changes: &[(Vec<u8>, KeyChange)]) {
+        let lines = changes.iter().take(SHOWN_MAX).flat_map(|(key, change)| match change {
+            KeyChange::Put { value, .. } => {
+                vec![spans!["It set ", quoted(key), " to"], shown(value)]
+            }
+            KeyChange::Delete => vec![spans!["It deleted ", quoted(key)]],
+        });
+        self.add("Changes", lines.chain([left_out(changes.len(), "changes")]));
+    }
+
+    fn value(&mut self, ValueFacts { key, entry, .. }: &ValueFacts) {
+        self.add("Key", [spans![quoted(key)]]);
+        self.in_full("key", key);
+        let Some(entry) = entry else { return };
+        self.add(
+            "Value",
+            [
+                shown(&entry.value),
+                spans![format!(
+                    "This is version {}, written in block {}.",
+                    entry.version, entry.mod_revision
+                )],
+            ],
+        );
+        self.in_full("value", &entry.value);
+        self.seek(&entry.value, || spans!["the value"]);
+    }
+
+    fn token(&mut self, lock: &[u8], verified: &VerifiedToken) {
+        self.add(
+            "Lock",
+            [spans![quoted(lock), format!(", with the fencing token {}", verified.token.revision)]],
+        );
+        self.add(
+            "Holder",
+            [if verified.is_signed {
+                spans![format!("The key {}", verified.token.client)]
+            } else {
+                spans![
+                    Span::Alarm("Not proven."),
+                    " This file lacks the holder’s signature, so any client could present it."
+                ]
+            }],
+        );
+    }
+
+    fn disclosure(&mut self, verified: &Verified<'_>) {
+        let (mut what, key, value) = match (verified.disclosed(), verified.file.input_disclosure())
+        {
+            (Some((key, value)), _) => (spans!["The sealed value of "], key, value),
+            (_, Some(input)) => {
+                self.in_full("disclosed input about", input.about.as_bytes());
+                self.in_full("claims to be by", input.by.as_bytes());
+                let what = spans![
+                    "A sealed input about ",
+                    quoted(&input.about),
+                    ", which claims to be by ",
+                    quoted(&input.by),
+                    ", in "
+                ];
+                (what, &input.key[..], &input.opening.value[..])
+            }
+            (None, None) => return,
+        };
+        what.extend([
+            if key.is_empty() { "the request".into() } else { quoted(key) },
+            " contains".into(),
+        ]);
+        self.add(
+            "Disclosed value",
+            [
+                what,
+                shown(value),
+                spans!["The ledger fixed this value, so no other can be disclosed."],
+            ],
+        );
+        self.in_full("disclosed key", key);
+        self.in_full("disclosed value", value);
+        self.seek(value, || spans!["the disclosed value"]);
+    }
+
+    fn add(&mut self, title: &'static str, lines: impl IntoIterator<Item = Line>) {
+        let lines = lines.into_iter().filter(|line| !line.is_empty()).collect();
+        self.records.sections.push(Section { title, lines });
+    }
+
+    fn in_full(&mut self, label: &str, bytes: &[u8]) {
+        self.records.account += &format!("{label}: {}\n", literal(bytes));
+    }
+
+    fn seek(&mut self, value: &[u8], place: impl Fn() -> Line) {
+        if let Some(document) = self.document.as_mut().filter(|_| !self.verdict.is_in_vain()) {
+            document.seek(value, place);
+        }
+    }
+}
+
+/// A value, by its fields if it has some.
+fn shown(value: &[u8]) -> Line {
+    if Envelope::parse(value).is_some() {
+        return spans!["a sealed value"];
+    }
+    let Ok(json) = serde_json::from_slice::<&RawValue>(value) else { return spans![quoted(value)] };
+    let (mut fields, mut count) = (Vec::new(), 0);
+    json_fields::visit(json, Lists::Split, &mut |path, field| {
+        count += 1;
+        if count <= SHOWN_MAX {
+            let text = serde_json::from_str::<String>(field.get());
+            fields.push([
+                visible(path),
+                text.map_or_else(|_| visible(field.get()), |it| cut(account::quoted(&it))),
+            ]);
+        }
+    });
+    match &fields[..] {
+        [[path, only]] if path.is_empty() => spans![Span::Quoted(only.clone())],
+        _ => [Span::Fields(fields)].into_iter().chain(left_out(count, "fields")).collect(),
+    }
+}
+
+fn left_out(count: usize, things: &str) -> Line {
+    if count <= SHOWN_MAX {
+        return spans![];
+    }
+    spans![
+        Span::Strong("Not all is shown."),
+        format!(" There are {count} {things}; open the whole record below.")
+    ]
+}

@@ -1,0 +1,11 @@
+//! Verifies a receipt, a proof or a disclosure, and says what it proves. The command line, the gateway, the console and
+//! `verify.html` all use this crate, so that they cannot disagree. It does no IO, and any release may change it.
+#![warn(missing_docs)]
+
+mod age;
+mod verdict;
+mod verified;
+
+pub use age::fault_of_age;
+pub use verdict::Verdict;
+pub use verified::{Place, Verified, demand, require_proofs, text_of};
