@@ -28,6 +28,7 @@ pub mod machine;
 mod members;
 pub mod node;
 pub mod page;
+pub mod postgres;
 pub mod prometheus;
 pub mod proxy;
 pub mod quic;

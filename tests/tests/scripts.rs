@@ -6,7 +6,7 @@ use conclave_tests::{Cluster, Outcome, Setup};
 const PAY: &str =
     r#"client 0 call bank '{"transfer":{"from":"acme","to":"globex","amount":30}}' -w json"#;
 
-fn with_module(name: &str, setup: &str) -> Cluster {
+pub(crate) fn with_module(name: &str, setup: &str) -> Cluster {
     let cluster = Cluster::start_with(&Setup::default());
     std::fs::copy(format!("../examples/modules/{name}.wasm"), cluster.scratch("m.wasm"))
         .expect("the example");

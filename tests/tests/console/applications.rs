@@ -16,6 +16,9 @@ use crate::view::open;
 
 const BANK: &[u8] = include_bytes!("../../../examples/modules/bank.wasm");
 
+/// Puts the next download into `saved`.
+const KEEP_DOWNLOAD: &str = "void (URL.createObjectURL = file => (window.saved = file, ''), HTMLAnchorElement.prototype.click = () => {})";
+
 #[test]
 fn a_configuration_is_approved_and_the_newest_events_are_shown() {
     let Some(browser) = Browser::start(1280, 720) else { return };
@@ -173,6 +176,34 @@ fn vote_for_bank(cluster: &Cluster, setup: &str, owners: usize) {
     });
 }
 
+#[test]
+fn a_table_is_a_grid_whose_download_is_the_export() {
+    let Some(browser) = Browser::start(1280, 720) else { return };
+    let cluster = crate::scripts::with_module("invoices", r#"{"banks":[]}"#);
+    let invoice = |number| json!({"number": number, "buyer": "globex", "amount": number * 10, "due_ms": 4_102_444_800_000_u64, "document": format!("{number:064}")});
+    let register = json!({"register": Vec::from_iter((1..=130).map(invoice))}).to_string();
+    cluster.conclave(0, &["--timeout", "60s", "call", "invoices", &register]).succeeds();
+    let page = Page::of(
+        &["view", "--listen", "127.0.0.1:0", "--timeout", "60s"],
+        Some(&cluster.client_home(0)),
+    );
+    browser.open(&format!("{}#applications/invoices", page.url()));
+    browser.click("button.rows");
+    browser.until_text("dialog", "Rows 1 to 100,");
+    browser.until_text(".sheet", "acme/10\tacme\tglobex\t100\t");
+    browser.screenshot("rows");
+    browser.click("button.following");
+    browser.until_text("dialog", "Rows 101 to 130,");
+    browser.run(KEEP_DOWNLOAD);
+    browser.click("dialog .main");
+    browser.until_text("dialog", "Saved invoices-inv-rows.csv.");
+    let exported = cluster
+        .conclave(0, &["export", "invoices/inv/rows/", "--layout", "csv", "--out", "-"])
+        .succeeds();
+    assert_eq!(browser.value("saved.text()").as_str(), exported.stdout.strip_prefix('\u{feff}'));
+    assert_eq!(browser.complaints(), [""; 0]);
+}
+
 /// Sends this input, and waits for these words in the result.
 pub(super) fn send(browser: &Browser, input: &str, result: &str) {
     browser.run(&format!("document.querySelector('textarea').value = {}", json!(input)));
@@ -182,7 +213,7 @@ pub(super) fn send(browser: &Browser, input: &str, result: &str) {
 
 /// Takes the file that the result's button saves, and returns what `conclave receipt verify` prints for it.
 fn verified_receipt(browser: &Browser, cluster: &Cluster) -> String {
-    browser.run("void (URL.createObjectURL = file => (window.saved = file, ''), HTMLAnchorElement.prototype.click = () => {})");
+    browser.run(KEEP_DOWNLOAD);
     browser.click(".outcome .receipt");
     let (path, genesis) = (cluster.scratch("receipt.json"), cluster.genesis());
     std::fs::write(&path, browser.value("saved.text()").as_str().expect("text"))

@@ -50,7 +50,7 @@ fn keeps_working(protocol: Algorithm, seed: u64) {
 }
 
 fn each_load_notices_its_fault(world: &World, loads: &Loads) {
-    let Loads { payments, invoices, events, imports, locks } = loads;
+    let Loads { payments, invoices, events, imports, locks, mirror } = loads;
     let [harbor, carrier] = [HARBOR, CARRIER].map(|index| world.organization(index));
     let notices = |load: &dyn Load, fault| {
         let faults =
@@ -85,6 +85,11 @@ fn each_load_notices_its_fault(world: &World, loads: &Loads) {
     // The first job now ends after the second has begun.
     harbor.workstation.run("sed -i '2{h;d};3G' exchange/crane");
     notices(&**locks, "ends after job");
+
+    if let Some(postgres) = mirror.postgres.get() {
+        postgres.sql("DELETE FROM ledger WHERE key = 'Harbor/end'");
+        notices(&**mirror, "Harbor/end");
+    }
 }
 
 fn each_other_check_notices_its_fault(world: &mut World) {

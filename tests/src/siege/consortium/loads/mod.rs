@@ -4,6 +4,7 @@ mod events;
 mod imports;
 pub(super) mod invoices;
 mod locks;
+mod mirror;
 mod payments;
 mod workers;
 
@@ -33,11 +34,19 @@ pub(super) struct Loads {
     pub(super) events: Arc<events::Followers>,
     pub(super) imports: Arc<imports::Imports>,
     pub(super) locks: Arc<locks::Locks>,
+    pub(super) mirror: Arc<mirror::Mirror>,
 }
 
 impl Loads {
     pub(super) fn all(&self) -> Vec<Arc<dyn Load>> {
-        let Self { payments, invoices, events, imports, locks } = self;
-        vec![payments.clone(), invoices.clone(), events.clone(), imports.clone(), locks.clone()]
+        let Self { payments, invoices, events, imports, locks, mirror } = self;
+        vec![
+            payments.clone(),
+            invoices.clone(),
+            events.clone(),
+            imports.clone(),
+            locks.clone(),
+            mirror.clone(),
+        ]
     }
 }

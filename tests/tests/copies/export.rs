@@ -1,0 +1,62 @@
+//! Files for spreadsheets, and files that `import` reads back.
+
+use super::{SECRETS, write_odd};
+use crate::sealed::{self, sh};
+use conclave_tests::{Cluster, Setup};
+
+#[test]
+fn json_lines_come_back_as_the_same_bytes() {
+    let cluster = Cluster::start_with(&Setup::raft());
+    let count = write_odd(&cluster);
+    let script = "client 0 get odd/ --prefix >before; client 0 export odd/ --out copy.jsonl -w json >summary
+        client 0 del odd/ --prefix; client 0 import copy.jsonl; client 0 get odd/ --prefix | cmp - before";
+    sh(&cluster, script).succeeds();
+    assert_eq!(sh(&cluster, "cat summary").json()["count"], count);
+    sh(&cluster, "client 0 export odd/ --out odd.csv")
+        .succeeds()
+        .says(&["are cut after 32000 bytes: 2", "columns: 1"]);
+}
+
+#[test]
+fn a_sheet_has_one_revision_and_a_failed_export_keeps_the_old_file() {
+    let mut cluster = Cluster::start();
+    let first = r#"client 0 put t/1 '{"name":"Zoë","mwh":-4.10}' >&2; client 0 put t/2 '{"=A1":{"b":"=1+1"},"mwh":7}' >&2
+        client 0 export t/ --out t.csv -w json"#;
+    let revision = sh(&cluster, first).succeeds().json()["revision"].as_u64().expect("a number");
+    let expected = format!(
+        "\u{feff}\"key\",\"name\",\"mwh\",\"'=A1.b\",\"version\",\"revision\"\r\n\"t/1\",\"Zoë\",-4.10,\"\",1,{}\r\n\"t/2\",\"\",7,\"'=1+1\",1,{revision}\r\n",
+        revision - 1
+    );
+    let earlier =
+        format!("client 0 del t/1 >&2; client 0 export t/ --rev {revision} --layout csv --out -");
+    assert_eq!(sh(&cluster, &earlier).succeeds().stdout, expected);
+    sh(&cluster, "client 0 export t/ --out t.xlsx").exits(3);
+    sh(&cluster, "client 0 export t/ --layout csv --out /dev/full").exits(6);
+    cluster.stop_all();
+    sh(&cluster, "client 0 export t/ --out t.csv --timeout 1s").exits(2);
+    assert_eq!(sh(&cluster, "cat t.csv; find . -maxdepth 1 -name '*.partial'").stdout, expected);
+}
+
+#[test]
+fn only_an_export_that_asks_for_it_is_decrypted_and_import_does_not_publish_it() {
+    let cluster = sealed::start(Setup::default());
+    sh(&cluster, SECRETS).succeeds();
+    for layout in ["csv", "jsonl"] {
+        for (client, option, is_open) in
+            [(0, "", false), (2, "--decrypt", false), (1, "--decrypt", true)]
+        {
+            let exported = sh(
+                &cluster,
+                &format!("client {client} export '' --out all.{layout} {option}; cat all.{layout}"),
+            )
+            .succeeds();
+            assert_eq!(
+                ["31415926", "27182818"].map(|it| exported.stdout.contains(it)),
+                [is_open; 2]
+            );
+            assert_eq!(exported.stderr.contains("stay sealed"), !is_open);
+        }
+        assert_eq!(sh(&cluster, &format!("stat -c %a all.{layout}")).stdout, "600\n");
+    }
+    sh(&cluster, "client 1 import all.jsonl").exits(3).says(&["was sealed"]);
+}

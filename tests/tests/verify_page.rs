@@ -1,0 +1,250 @@
+//! `verify.html` in a browser, opened from a file.
+
+use crate::sealed::sh;
+use conclave_client::text::to_base64;
+use conclave_tests::browser::Browser;
+use conclave_tests::{binaries, command, skipped};
+use rand::rngs::StdRng;
+use rand::{RngExt as _, SeedableRng as _};
+use serde_json::{Map, Value, json};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// `give` drops a file on its place, and `headline` waits for the verdict.
+const HELPERS: &str = r#"void Object.assign(window, {
+    give(kind, name, bytes) {
+        const dataTransfer = new DataTransfer();
+        dataTransfer.items.add(new File([bytes], name));
+        document.querySelector(`[data-file=${kind}]`).dispatchEvent(new DragEvent("drop", { dataTransfer, bubbles: true }));
+    },
+    async headline() {
+        while (document.forms[0].ariaBusy !== "false") await new Promise(later => setTimeout(later, 2));
+        return document.querySelector("h1").textContent;
+    },
+})"#;
+
+struct Page(Browser);
+
+impl Page {
+    fn open() -> Option<Self> {
+        let Ok(file) = binaries::conclave().with_file_name("../verify.html").canonicalize() else {
+            skipped("verify.html", "`make verify-page` has not built it");
+            return None;
+        };
+        let browser = Browser::start(1240, 860)?;
+        browser.open(&format!("file://{}", file.display()));
+        browser.run(HELPERS);
+        Some(Self(browser))
+    }
+
+    /// Drops a file, and returns the headline.
+    fn give(&self, kind: &str, file: &Path) -> String {
+        let (name, bytes) = (
+            json!(file.file_name().and_then(|it| it.to_str())),
+            to_base64(&fs::read(file).expect("our own file")),
+        );
+        self.after(&format!(
+            "give('{kind}', {name}, Uint8Array.from(atob('{bytes}'), it => it.charCodeAt(0)))"
+        ))
+    }
+
+    fn set(&self, field: &str, value: &str) -> String {
+        self.after(&format!("document.forms[0].{field}.value = {}, document.forms[0].dispatchEvent(new Event('input'))", json!(value)))
+    }
+
+    fn after(&self, expression: &str) -> String {
+        self.0.value(&format!("({expression}, headline())")).as_str().expect("a text").to_owned()
+    }
+
+    /// Requires the verdict of the command, and returns whether the file is proven.
+    fn agrees(&self, kind: &str, file: &Path, genesis: &Path, options: &[String]) -> bool {
+        let words = [
+            kind,
+            "verify",
+            &file.to_string_lossy(),
+            "--genesis",
+            &genesis.to_string_lossy(),
+            "-w",
+            "json",
+        ]
+        .map(str::to_owned);
+        let (outcome, headline) = (
+            command::run(&binaries::conclave(), words.iter().chain(options)),
+            self.give("receipt", file),
+        );
+        let expected = match (outcome.code, outcome.json()["verdict"].as_str()) {
+            (0, Some(verdict)) => verdict.to_lowercase().replace('.', ","),
+            (0, None) => "it is proven that the lock was held,".to_owned(),
+            _ => "Nothing is proven,".to_owned(),
+        };
+        assert!(
+            headline.contains(&expected),
+            "{} {options:?}: {headline}\n{}",
+            file.display(),
+            outcome.stdout
+        );
+        outcome.code == 0
+    }
+
+    /// Keeps pictures for a desktop and a phone, on neither of which the page may scroll sideways.
+    fn look(&self, name: &str) {
+        for (width, suffix) in [(390, "-phone"), (1240, "")] {
+            self.0.resize(width, 860);
+            self.0.screenshot(&format!("verify-{name}{suffix}"));
+            assert_eq!(self.0.value("document.documentElement.scrollWidth"), width, "{name}");
+        }
+        assert_eq!(self.0.complaints(), [""; 0]);
+    }
+}
+
+fn vectors(folder: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("vectors").join(folder)
+}
+
+/// Changes a digit or any byte, removes some bytes, cuts the end off, or adds a blank.
+fn altered(mut bytes: Vec<u8>, random: &mut StdRng) -> Vec<u8> {
+    let at = random.random_range(0..bytes.len());
+    match random.random_range(0..8) {
+        0 => bytes[at] = random.random(),
+        1 => drop(bytes.drain(at.saturating_sub(2)..at)),
+        2 => bytes.truncate(at),
+        3 => bytes.insert(at, b' '),
+        _ => bytes[at..]
+            .iter_mut()
+            .filter(|it| it.is_ascii_digit())
+            .take(1)
+            .for_each(|digit| *digit ^= 1),
+    }
+    bytes
+}
+
+#[test]
+fn the_page_agrees_with_the_command_on_each_vector_and_on_a_thousand_altered_files() {
+    let Some(page) = Page::open() else { return };
+    let (scratch, mut random, mut verdicts) =
+        (tempfile::NamedTempFile::new().expect("a file"), StdRng::seed_from_u64(1), [0; 2]);
+    for folder in
+        ["valid", "invalid", "disclosures", "disclosures/inputs", "disclosures/undone", "tokens"]
+    {
+        let genesis = Some(vectors(folder).join("genesis.toml"))
+            .filter(|it| it.exists())
+            .unwrap_or(vectors("genesis.toml"));
+        let (kind, options) = if folder == "tokens" {
+            ("token", vec!["--lock=crane".to_owned()])
+        } else {
+            ("receipt", Vec::new())
+        };
+        page.give("genesis", &genesis);
+        page.set("lock", if options.is_empty() { "" } else { "crane" });
+        let mut files = Vec::from_iter(
+            fs::read_dir(vectors(folder)).expect("a folder").map(|it| it.expect("a file").path()),
+        );
+        files.sort();
+        for file in
+            files.iter().filter(|it| it.is_file() && page.agrees(kind, it, &genesis, &options))
+        {
+            for _ in 0..40 {
+                fs::write(&scratch, altered(fs::read(file).expect("a vector"), &mut random))
+                    .expect("our own file");
+                verdicts[usize::from(page.agrees(kind, scratch.path(), &genesis, &options))] += 1;
+            }
+        }
+    }
+    assert!(verdicts[0] >= 1000 && verdicts[1] > 0, "{verdicts:?}");
+}
+
+#[test]
+fn the_page_agrees_with_the_command_on_demands() {
+    let Some(page) = Page::open() else { return };
+    let tokens: Map<String, Value> =
+        serde_json::from_slice(&fs::read(vectors("tokens/expected.json")).expect("a file"))
+            .expect("an object");
+    // In place of --strict, the page says that the holder is not proven.
+    let tokens = tokens.keys().map(|line| ("token", "tokens", line.replace(" --strict", "")));
+    let receipts = [
+        "version-2.json --signers quorum",
+        "value.json --signers quorum",
+        "value.json --signed-by acme",
+        "value.json --signed-by globex",
+        "version-1.json --pin valid/value.json",
+    ];
+    for (kind, folder, line) in
+        tokens.chain(receipts.map(|it| ("receipt", "", format!("valid/{it}"))))
+    {
+        let (words, folder) = (Vec::from_iter(line.split(' ')), vectors(folder));
+        page.after("document.querySelector('#again').click()");
+        page.give("genesis", &folder.join("genesis.toml"));
+        let option = |pair: &[&str]| {
+            if pair[0] == "--pin" {
+                page.give("pin", &folder.join(pair[1]));
+                return format!("--pin={}", folder.join(pair[1]).display());
+            }
+            page.set(&pair[0][2..].replace('-', "_"), pair[1]);
+            pair.join("=")
+        };
+        page.agrees(
+            kind,
+            &folder.join(words[0]),
+            &folder.join("genesis.toml"),
+            &Vec::from_iter(words[1..].chunks(2).map(option)),
+        );
+    }
+    assert!(page.set("max_age_s", "300").contains("does not meet your demands"));
+}
+
+#[test]
+fn an_auditor_checks_a_document_a_refusal_and_wrong_files() {
+    let Some(page) = Page::open() else { return };
+    let cluster = crate::scripts::with_module("invoices", r#"{"banks":[]}"#);
+    let script = r#"echo invoice >invoice-7.pdf; echo forgery >'<img src=x>.pdf'
+        call='{"register":[{"number":7,"buyer":"globex","amount":1250000,"due_ms":4102444800000,"document":"'$(sha256sum <invoice-7.pdf | cut -c-64)'"}]}'
+        client 0 call invoices "$call" --receipt invoice-7.json; ! client 0 call invoices "$call" --receipt refused.json
+        client 0 put '<img src=x>' '{"<b>":"\n\u202eproven","n":12345678901234567890,"n":1}' --receipt odd.json
+        printf 'value("k") = "1"\n\nput k 2\n' | client 0 txn --receipt failed.json || true; head -c 900 odd.json >cut.json"#;
+    sh(&cluster, script).succeeds();
+    let (browser, give) = (&page.0, |kind, name| page.give(kind, &cluster.scratch(name)));
+    page.look("empty");
+    give("genesis", "net/genesis.toml");
+    give("receipt", "invoice-7.json");
+    assert!(give("document", "<img src=x>.pdf").contains("nothing about your document"));
+    assert!(give("document", "invoice-7.pdf").starts_with("If a member you trust"));
+    browser
+        .until_text("#record", r#"Its SHA-256 is the field "register.0.document" of the request"#);
+    page.look("proven");
+
+    // Tab leads past the record's three controls, and the two of each file.
+    browser.press(&("\u{e004}".repeat(10) + &browser.text("#fingerprint").to_uppercase()));
+    browser.until_text("h1", "whose fingerprint you have compared");
+    let refused = give("receipt", "refused.json");
+    assert!(
+        refused.contains("was refused") && refused.contains("nothing about your document"),
+        "{refused}"
+    );
+    page.look("refusal");
+    assert!(give("receipt", "failed.json").contains("did not hold"));
+    give("receipt", "odd.json");
+    browser.until_text(".fields", "<b>\n\"\\n\\u{202e}proven\"\nn\n12345678901234567890\nn\n1");
+    assert_eq!(browser.value("document.images.length"), 0);
+
+    let mistakes: [(&dyn Fn() -> String, &str); 6] = [
+        (&|| give("receipt", "cut.json"), "cut off"),
+        (&|| give("receipt", "m.wasm"), "not a receipt"),
+        (&|| page.after("give('receipt', 'film', new Uint8Array(70 << 20))"), "64 MiB"),
+        (&|| page.give("receipt", &vectors("valid/version-2.json")), "different ledgers"),
+        (&|| give("genesis", "odd.json"), "genesis file cannot be used"),
+        (&|| page.set("fingerprint", &"0".repeat(32)), "another fingerprint"),
+    ];
+    for (mistake, reason) in mistakes {
+        give("genesis", "net/genesis.toml");
+        assert!(give("receipt", "invoice-7.json").contains("carried out"));
+        let headline = mistake();
+        assert!(headline.contains("Nothing is proven") && headline.contains(reason), "{headline}");
+        assert!(
+            !browser
+                .value("document.querySelector('main').textContent")
+                .to_string()
+                .contains("1250000")
+        );
+    }
+    page.look("not-proven");
+}
