@@ -22,6 +22,7 @@ use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
 use std::borrow::Cow;
 use std::panic::{AssertUnwindSafe, RefUnwindSafe, UnwindSafe};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
@@ -79,6 +80,8 @@ struct ClientInfo {
     page_permits: Arc<Semaphore>,
     watch_commands: mpsc::UnboundedSender<WatchCommand>,
     renewals: Gathering<WaitingRenewal>,
+    /// Whether an ordered request has failed for a reason of this client's own, and none has succeeded since.
+    has_failed: AtomicBool,
     /// The wrapper keeps [`Client`] unwind safe, which the locks inside are not.
     seals: AssertUnwindSafe<Arc<SealState>>,
 }
@@ -247,6 +250,7 @@ impl Client {
             watch_commands: driver.watch_commands(),
             observes,
             renewals: Gathering::new(),
+            has_failed: AtomicBool::new(false),
             seals: AssertUnwindSafe(seals),
             page_permits: Arc::new(Semaphore::new(COMMANDS_MAX)),
         };
@@ -640,11 +644,24 @@ impl Client {
         let (reply, answer) = oneshot::channel();
         let order = Order { operations, writes, is_renewal: false };
         let caller = OrderCaller { writes, called, deadline: called + self.timeout, reply };
-        self.commands
-            .send(Command::Order(order, caller))
-            .await
-            .map_err(|_| ClientError::Stopped)?;
-        answer.await.map_err(|_| ClientError::Stopped)?
+        self.tell(Command::Order(order, caller)).await?;
+        self.outcome(answer).await
+    }
+
+    /// Awaits the outcome of an ordered request, and notes what it says about this client.
+    pub(crate) async fn outcome(
+        &self,
+        answer: oneshot::Receiver<Result<Proven, ClientError>>,
+    ) -> Result<Proven, ClientError> {
+        let outcome = answer.await.map_err(|_| ClientError::Stopped)?;
+        if outcome.as_ref().err().is_none_or(ClientError::is_own) {
+            self.about.has_failed.store(outcome.is_err(), Ordering::Relaxed);
+        }
+        outcome
+    }
+
+    pub(crate) fn has_failed(&self) -> bool {
+        self.about.has_failed.load(Ordering::Relaxed)
     }
 
     /// Returns an error that names the longest value if that value alone exceeds the limit, so that splitting the

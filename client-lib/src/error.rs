@@ -158,6 +158,12 @@ impl From<SealError> for ClientError {
 }
 
 impl ClientError {
+    /// Whether the cause lies with this client: not with the request, the cluster's health or the load.
+    pub(crate) fn is_own(&self) -> bool {
+        use ErrorKind::{Invalid, NotSent, OutcomeUnknown, Refused, Sealed, Unreachable};
+        !matches!(self.kind(), Invalid | Refused | Sealed | Unreachable | OutcomeUnknown | NotSent)
+    }
+
     /// The answer cannot be decoded, or does not fit the question.
     #[doc(hidden)]
     pub fn unreadable(reason: impl std::fmt::Display) -> Self {

@@ -214,6 +214,7 @@ pub mod lease;
 pub mod listing;
 pub mod lock;
 mod names;
+mod own_fault;
 mod own_replicas;
 mod proven_height;
 mod renewal;

@@ -49,6 +49,11 @@ pub trait Cluster: Send + Sync {
 
     /// The size above which the cluster refuses a request.
     fn request_bytes_max(&self) -> usize;
+
+    /// Why this client cannot serve, although it may reach the cluster.
+    fn fault(&self) -> Option<String> {
+        None
+    }
 }
 
 /// Watches whose updates share one ordered queue, which stays bounded while nobody reads it.

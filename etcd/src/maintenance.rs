@@ -82,8 +82,8 @@ impl Gateway {
 
     /// gRPC's own health check.
     pub(crate) async fn serving(&self) -> HealthCheckResponse {
-        let status =
-            self.probe().await.map_or(ServingStatus::NotServing, |_| ServingStatus::Serving);
+        let serves = self.cluster.fault().is_none() && self.probe().await.is_ok();
+        let status = if serves { ServingStatus::Serving } else { ServingStatus::NotServing };
         HealthCheckResponse { status: status as i32 }
     }
 

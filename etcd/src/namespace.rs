@@ -112,6 +112,10 @@ impl Cluster for Namespaced<dyn Cluster> {
         Box::pin(async { Ok(self.prefix.reply(read.await?)) })
     }
 
+    fn fault(&self) -> Option<String> {
+        self.inner.fault()
+    }
+
     fn barrier(&self) -> Pending<'_, Revision> {
         self.inner.barrier()
     }

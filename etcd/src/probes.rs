@@ -48,7 +48,7 @@ pub(crate) async fn respond(
     })
 }
 
-/// Logs why clients cannot reach the gateway, even if nobody probes it.
+/// Logs why the gateway cannot serve, even if nobody probes it.
 pub(crate) async fn watch(gateway: &Gateway) -> Infallible {
     loop {
         if let Some(reason) = own_trouble(gateway) {
@@ -74,7 +74,7 @@ async fn not_ready(gateway: &Gateway) -> Option<String> {
 fn own_trouble(gateway: &Gateway) -> Option<String> {
     let is_full = gateway.metrics.connections.is_reached();
     let full = is_full.then(|| "the gateway has as many connections as it allows".to_owned());
-    gateway.needs.iter().find_map(Need::trouble).or(full)
+    gateway.needs.iter().find_map(Need::trouble).or_else(|| gateway.cluster.fault()).or(full)
 }
 
 fn log(reason: &str) {
@@ -83,13 +83,23 @@ fn log(reason: &str) {
     }
 }
 
-/// The gateway is healthy if a linearizable read succeeds. With `serializable=true` a probe asks about the process alone.
+/// The gateway is healthy if its client works and a linearizable read succeeds. With `serializable=true` a probe asks about the process alone.
 async fn health(gateway: &Gateway, uri: &Uri) -> Response<Body> {
     let is_local = uri.query().is_some_and(|it| it.split('&').any(|it| it == "serializable=true"));
-    let trouble = if is_local { None } else { gateway.cluster.barrier().await.err() };
+    let trouble = if is_local {
+        None
+    } else {
+        gateway
+            .cluster
+            .barrier()
+            .await
+            .err()
+            .map(|it| it.to_string())
+            .or_else(|| gateway.cluster.fault())
+    };
     let (code, health, reason) = match trouble {
         None => (StatusCode::OK, "true", String::new()),
-        Some(error) => (StatusCode::SERVICE_UNAVAILABLE, "false", error.to_string()),
+        Some(reason) => (StatusCode::SERVICE_UNAVAILABLE, "false", reason),
     };
     json::response(code, json!({ "health": health, "reason": reason }))
 }

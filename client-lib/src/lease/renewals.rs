@@ -91,7 +91,7 @@ impl Client {
         let order = Order { operations, writes: false, is_renewal: true };
         let caller = OrderCaller { writes: false, called, deadline, reply };
         self.tell(Command::Order(order, caller)).await?;
-        let proven = proven.await.map_err(|_| ClientError::Stopped)??;
+        let proven = self.outcome(proven).await?;
         let Called { response, revision, .. } = Called::new(proven, false)?;
         let Response::Lease(LeaseResponse::Renewed(outcomes)) = response else {
             return Err(mismatch());

@@ -157,7 +157,7 @@ impl Client {
     }
 
     /// Uses the home's keys on a thread of their own, since a passphrase may have to be typed.
-    pub(super) async fn with_keys<T: Send + 'static>(
+    pub(crate) async fn with_keys<T: Send + 'static>(
         &self,
         act: impl FnOnce(&mut EncryptionKeys) -> T + Send + 'static,
     ) -> Result<T, ClientError> {

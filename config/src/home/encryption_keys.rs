@@ -12,9 +12,9 @@ use conclave_crypto::envelope::Secret;
 use conclave_crypto::{Digest, SecretKey};
 use std::collections::BTreeMap;
 use std::fs;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::SystemTime;
 
 /// The name of each file, before its number.
 pub const FILE_PREFIX: &str = "encryption-key.";
@@ -36,8 +36,8 @@ pub struct EncryptionKeys {
 #[derive(Debug)]
 struct KeyFile {
     path: PathBuf,
-    /// The time of its last change and its permissions.
-    stamp: Option<(SystemTime, fs::Permissions)>,
+    /// Its inode, and when its content, owner or permissions last changed.
+    stamp: Option<(u64, i64, i64)>,
     content: Option<Result<Arc<EncryptionKey>, String>>,
 }
 
@@ -56,7 +56,7 @@ impl EncryptionKeys {
             let number: u32 =
                 entry.file_name().to_str()?.strip_prefix(FILE_PREFIX)?.parse().ok()?;
             let about = fs::metadata(entry.path()).ok();
-            let stamp = about.and_then(|it| Some((it.modified().ok()?, it.permissions())));
+            let stamp = about.map(|it| (it.ino(), it.ctime(), it.ctime_nsec()));
             Some((number, KeyFile { path: entry.path(), stamp, content: None }))
         }));
         let is_same = |(number, new): (&u32, &KeyFile)| {
@@ -73,6 +73,11 @@ impl EncryptionKeys {
     #[must_use]
     pub fn has_files(&self) -> bool {
         !self.files.is_empty()
+    }
+
+    /// Why one of the files cannot be used, if so. This may ask for a passphrase.
+    pub fn fault(&mut self) -> Option<String> {
+        self.files.values_mut().find_map(|file| file.key().err())
     }
 
     /// The private key that a generation of this cluster lists as a former one, if the home has it or can derive it. This may ask

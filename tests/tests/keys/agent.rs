@@ -5,7 +5,7 @@ use conclave_client::Client;
 use conclave_config::client_key::{self, KeyAccess};
 use conclave_config::genesis::join_file;
 use conclave_config::home::client_config::ClientHome;
-use conclave_tests::{Cluster, Running, Setup, wait};
+use conclave_tests::{Cluster, Running, Setup, http, wait};
 use rustix::process::Signal;
 use std::time::Duration;
 use tokio::runtime::Runtime;
@@ -139,6 +139,34 @@ fn the_holder_of_a_lock_ends_its_job_when_the_agent_dies() {
     assert_ne!(holder.ends(), Some(0));
     user.run("cat said >&2").says(&["ssh-agent", "cannot be reached"]);
     user.run(&format!("test ! -e /proc/{}", holder.output())).succeeds();
+}
+
+#[test]
+fn a_gateway_is_not_ready_while_its_own_keys_fail_and_recovers_without_requests() {
+    let (user, _agent) = with_agent(Cluster::start());
+    let gateway =
+        user.start("gateway", "conclave gateway --listen 127.0.0.1:0 --timeout 60s 2>log");
+    let address = gateway.output().trim().rsplit_once("http://").unwrap().1.parse().unwrap();
+    let put = |body: &str| {
+        user.run(&format!("curl -sf --noproxy '*' -d '{body}' {address}/v3/kv/put")).code == 0
+    };
+    let says = |words: &str| {
+        wait::until(words, || {
+            let (_, reason) = http::get(address, "/readyz")?;
+            if reason.contains(words) { Ok(()) } else { Err(reason) }
+        })
+    };
+    assert!(put(r#"{"key":"YQ=="}"#) && !put(r#"{"key":"YQ==","lease":7}"#));
+    says("ok\n");
+    user.run("ssh-add -D").succeeds();
+    assert!(!put(r#"{"key":"YQ=="}"#));
+    says("does not have this key");
+    user.run("grep 'is not ready' log; ssh-add client.key").succeeds();
+    says("ok\n");
+    user.run("echo damaged >$CONCLAVE_HOME/encryption-key.1").succeeds();
+    says("encryption-key.1");
+    user.run("rm $CONCLAVE_HOME/encryption-key.1").succeeds();
+    says("ok\n");
 }
 
 /// Starts an agent that has the key of the cluster's first client.

@@ -9,12 +9,16 @@ use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::execution::kv::call::{Call, LeaseId, Reply, Revision};
 use conclave_consensus::execution::sessions::RequestPosition;
 use conclave_etcd::{Cluster, ClusterError, MayHold, Pending, RenewedLease, TimeToLive, Watches};
+use parking_lot::Mutex;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use super::refusals::Refusals;
 use crate::cli::output::warn;
+
+const EXAMINATION_PAUSE: Duration = Duration::from_secs(1);
 
 /// Two clients of one home, each with its own session and connections.
 #[derive(Clone)]
@@ -23,13 +27,27 @@ pub(super) struct Backend {
     /// For renewals, barriers and watches. A lock would be lost if its renewal had to wait behind a flood of calls.
     pub control: Client,
     refusals: Arc<Refusals>,
+    fault: Arc<Mutex<Option<String>>>,
 }
 
 struct Stream(WatchControl, WatchStream);
 
 impl Backend {
     pub(super) fn new(calls: Client, control: Client) -> Self {
-        Self { calls, control, refusals: Arc::default() }
+        Self { calls, control, refusals: Arc::default(), fault: Arc::default() }
+    }
+
+    /// Keeps [`Cluster::fault`] up to date. A gateway that is not ready gets no requests, so it has to notice a repair by itself.
+    pub(super) async fn examine(&self) -> Infallible {
+        loop {
+            let (keys, calls, renewals) = tokio::join!(
+                self.calls.fault_of_keys(),
+                self.calls.fault_of_writes(),
+                self.control.fault_of_writes()
+            );
+            *self.fault.lock() = keys.or(calls).or(renewals);
+            tokio::time::sleep(EXAMINATION_PAUSE).await;
+        }
     }
 
     /// Warns if the ledger went back. If that happens while the gateway runs, both clients refuse all calls from then on.
@@ -119,6 +137,10 @@ impl Cluster for Backend {
     fn watches(&self) -> Box<dyn Watches> {
         let (control, stream) = self.control.watch_stream();
         Box::new(Stream(control, stream))
+    }
+
+    fn fault(&self) -> Option<String> {
+        self.fault.lock().clone()
     }
 
     fn request_bytes_max(&self) -> usize {

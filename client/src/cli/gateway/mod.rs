@@ -126,6 +126,7 @@ impl Gateway {
             ended = server.serve_until(Box::new(backend.clone()), identity, options, stop, patience) => ended?,
             never = self.listening.renew(renewal) => match never {},
             never = backend.guard() => match never {},
+            never = backend.examine() => match never {},
             again = async { stopping.notified().await; interrupted().await } => return again,
         }
         tokio::join!(backend.calls.close(), backend.control.close());
