@@ -160,6 +160,8 @@ pub struct Metrics {
     /// Other voters with a live connection.
     pub peers_up: Gauge,
     /// The voters that this replica reaches and that have their journals, itself included.
+    pub(crate) voters_with_journals: Gauge,
+    /// Those of them that keep up. Readiness does not use it, because a client's load can lower it.
     pub(crate) voters_available: Gauge,
     /// Whether `/readyz` answers 200.
     pub ready: Gauge,
@@ -215,6 +217,7 @@ impl Default for Metrics {
             stalled: Gauge::default(),
             timeout_factor: Gauge::default(),
             peers_up: Gauge::default(),
+            voters_with_journals: Gauge::default(),
             voters_available: Gauge::default(),
             ready: Gauge::default(),
             view_changes: Counter::default(),
@@ -299,7 +302,8 @@ impl Metrics {
             m.timeout_factor.clone(),
         );
         conclave.register("peers_up", "Other voters with a live connection", m.peers_up.clone());
-        let help = "Voters that are connected and have their journals, this replica included";
+        let help =
+            "Voters that are connected, have their journals and keep up, this replica included";
         conclave.register("voters_available", help, m.voters_available.clone());
         conclave.register("quorum", "Replicas in a quorum", m.quorum.clone());
         conclave.register(

@@ -56,6 +56,32 @@ fn alerts_and_dashboard_use_only_metrics_that_replicas_export() {
 }
 
 #[test]
+fn a_voter_that_is_connected_but_cannot_catch_up_is_not_available() {
+    let mut cluster =
+        Cluster::generate(&Setup::default().limit("checkpoint_interval", 8).limit("window", 16));
+    let settings = "conclave-node independent --home net/node3; sed -i '1i keep_hours = 0.0003\\nsnapshot_after_mb = 0' net/node[012]/node.toml";
+    crate::sealed::sh(&cluster, settings).succeeds();
+    cluster.start_all();
+    cluster.wait_ready();
+    cluster.nodes[3].kill();
+    let had = cluster.nodes[0].status_number("height").expect("a height");
+    wait::until("the next blocks to be pruned", || {
+        cluster.conclave(0, &["put", "k", "v"]);
+        let floors: Result<Vec<_>, _> =
+            cluster.nodes[..3].iter().map(|it| it.status_number("floor")).collect();
+        floors?.iter().all(|floor| *floor > had + 32).then_some(()).ok_or_else(String::new)
+    });
+    cluster.nodes[3].start();
+    for node in &cluster.nodes {
+        wait::until("a connected voter not to count", || {
+            let counts =
+                [node.metric("conclave_peers_up")?, node.metric("conclave_voters_available")?];
+            if counts == [3.0, 3.0] { Ok(()) } else { Err(format!("{counts:?}")) }
+        });
+    }
+}
+
+#[test]
 fn a_node_that_is_still_starting_serves_metrics_and_a_status_in_json() {
     let mut cluster = Cluster::generate(&Setup::default());
     let hangs = cluster.scratch("hangs");

@@ -765,6 +765,11 @@ pub trait Engine: Send + fmt::Display {
         0
     }
 
+    /// How far a peer has come by its own word, if this replica hears that. It serves only metrics.
+    fn height_of(&self, _peer: ReplicaId) -> Option<Sequence> {
+        None
+    }
+
     /// The peers that say that they lost their journals, and so cast no votes.
     fn rejoining_peers(&self) -> BTreeSet<ReplicaId> {
         BTreeSet::new()

@@ -39,6 +39,7 @@ pub(crate) mod home_queue;
 pub(crate) mod home_report;
 pub(crate) mod inbox;
 pub(crate) mod ingress;
+pub(crate) mod keeping_up;
 pub(crate) mod lease;
 pub(crate) mod ledger_report;
 pub(crate) mod members;

@@ -9,6 +9,7 @@ use super::delays::Delays;
 use super::echo_orders::EchoOrders;
 use super::executor_thread::Task;
 use super::inbox::{Inbox, Source};
+use super::keeping_up::{Due, KeepingUp};
 use super::lease::Lease;
 use super::members::Members;
 use super::own_proposals::OwnProposals;
@@ -25,7 +26,7 @@ use crate::transport::{Class, ConnectionId, PeerMeshHandle};
 use conclave_consensus::agreement::engine::{
     Engine, EngineStatus, Input, ReplicaRole, Suspicion, To,
 };
-use conclave_consensus::common::types::ReplicaId;
+use conclave_consensus::common::types::{ReplicaId, Sequence};
 use conclave_consensus::execution::ledger::LedgerHandle;
 use conclave_consensus::host::{
     BackgroundTask, IngressHost, LedgerTask, ReplicaEvent, ReplicaHost, ReplicaOutput,
@@ -70,6 +71,7 @@ pub(crate) struct ReplicaThread<E: Engine> {
     /// How long blocks take.
     pub(crate) times: BlockTimes,
     pub(crate) own_proposals: OwnProposals,
+    pub(crate) keeping_up: KeepingUp,
     pub clocks: Arc<Clocks>,
     pub echo_orders: Arc<EchoOrders>,
     pub lost_entries: Arc<Mutex<BTreeSet<ReplicaId>>>,
@@ -231,17 +233,23 @@ impl<E: Engine + 'static> ReplicaThread<E> {
     }
 
     /// Publishes the engine's peers and consents, and ends the run of a replica that has left the cluster.
-    fn show_members(&self) {
+    fn show_members(&mut self) {
         self.directory.set_engine(self.host.engine().peers());
         *self.members.consents.lock() = self.host.engine().consents();
         let mut voters = Vec::from_iter(self.mesh.peers_up());
         voters.retain(|id| self.members.is_voter(*id));
         let (status, rejoining) =
             (self.host.engine().status(), self.host.engine().rejoining_peers());
-        let others = voters.iter().filter(|id| !rejoining.contains(id)).count();
-        let own = self.members.has_vote() && !status.is_rejoining();
-        self.metrics.voters_available.set(gauge((others + usize::from(own)) as u64));
         self.metrics.peers_up.set(gauge(voters.len() as u64));
+        voters.retain(|id| !rejoining.contains(id));
+        let own = self.members.has_vote() && !status.is_rejoining();
+        self.metrics.voters_with_journals.set(gauge(voters.len() as u64 + u64::from(own)));
+        let executed = Sequence(self.metrics.height.get().unsigned_abs());
+        let due = self.keeping_up.tick(Due { executed, decided: status.proven }, Instant::now());
+        voters.retain(|id| self.host.engine().height_of(*id).is_none_or(|it| it >= due.executed));
+        self.metrics
+            .voters_available
+            .set(gauge(voters.len() as u64 + u64::from(own && executed >= due.decided)));
         if status.has_role(ReplicaRole::Removed) {
             self.failure.end(Ended::Removed);
         }

@@ -178,7 +178,7 @@ impl Shared {
                 self.members.voters()
             ));
         }
-        let available = self.metrics.voters_available.get();
+        let available = self.metrics.voters_with_journals.get();
         if usize::try_from(available).is_ok_and(|available| available < quorum) {
             return Some(format!(
                 "{connected} replicas are connected, but only {available} of them have their journals, and {quorum} are needed"

@@ -19,6 +19,7 @@ use crate::runtime::home::{HomeThread, KnownMembers, Lockout};
 use crate::runtime::home_queue::HomeEvent;
 use crate::runtime::inbox::Source;
 use crate::runtime::ingress::Ingress;
+use crate::runtime::keeping_up::KeepingUp;
 use crate::runtime::lease::Lease;
 use crate::runtime::ledger_report::LedgerReport;
 use crate::runtime::members::Members;
@@ -244,6 +245,7 @@ pub(super) fn replica_thread<E: Engine + 'static>(
         delays: shared.delays.clone(),
         view_changes: shared.view_changes.clone(),
         times: BlockTimes::default(),
+        keeping_up: KeepingUp::default(),
         own_proposals: OwnProposals::default(),
         clocks: shared.clocks.clone(),
         lost_entries: shared.lost_entries.clone(),

@@ -222,6 +222,11 @@ impl<E: Hooks> Core<E> {
         reported.is_some_and(|last| self.now_ms < last + 3 * STATUS_MS)
     }
 
+    /// The height of this peer's ledger in its last STATUS, however old that is.
+    pub(crate) fn executed_by(&self, peer: ReplicaId) -> Option<Sequence> {
+        Some(self.catch_up.peers.get(&peer)?.report.as_ref()?.executed)
+    }
+
     /// The last STATUS of this peer, if it sent one lately.
     pub(crate) fn recent_report(&self, peer: ReplicaId) -> Option<&Report> {
         self.catch_up.peers.get(&peer)?.report.as_ref().filter(|_| self.hears(peer))

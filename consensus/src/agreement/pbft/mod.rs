@@ -390,6 +390,10 @@ impl Engine for Pbft {
         self.core.raised_timeout_ms()
     }
 
+    fn height_of(&self, peer: ReplicaId) -> Option<Sequence> {
+        self.core.executed_by(peer)
+    }
+
     fn rejoining_peers(&self) -> BTreeSet<ReplicaId> {
         self.core.asking_to_rejoin()
     }

@@ -542,6 +542,11 @@ impl Engine for Raft {
         }
     }
 
+    fn height_of(&self, peer: ReplicaId) -> Option<Sequence> {
+        let Role::Leader(leadership) = &self.role else { return None };
+        Some(leadership.followers.get(&peer)?.matched)
+    }
+
     fn peers_that_lost_entries(&self) -> BTreeSet<ReplicaId> {
         self.lost_entries.clone()
     }

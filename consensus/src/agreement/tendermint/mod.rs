@@ -293,6 +293,10 @@ impl Engine for Tendermint {
         self.core.raised_timeout_ms()
     }
 
+    fn height_of(&self, peer: ReplicaId) -> Option<Sequence> {
+        self.core.executed_by(peer)
+    }
+
     fn rejoining_peers(&self) -> BTreeSet<ReplicaId> {
         self.core.asking_to_rejoin()
     }

@@ -245,6 +245,10 @@ impl Engine for Family {
         status
     }
 
+    fn height_of(&self, peer: ReplicaId) -> Option<Sequence> {
+        self.raft.height_of(peer)
+    }
+
     fn peers_that_lost_entries(&self) -> BTreeSet<ReplicaId> {
         self.raft.peers_that_lost_entries()
     }
