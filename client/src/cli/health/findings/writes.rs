@@ -1,6 +1,7 @@
 //! Finds out whether the cluster takes writes, and if not, what keeps it from that.
 
 use conclave_client_lib::client::DetailedStatus;
+use conclave_consensus::agreement::engine::ReplicaRole;
 use conclave_consensus::clients::frames::client_wire::NodeStatus;
 
 use super::{Cluster, Finding, Severity, client_addresses, names, names_and_reasons, words};
@@ -29,9 +30,6 @@ pub(super) fn obstacle(cluster: &Cluster<'_>) -> Option<Obstacle> {
         let advice = "A large value on a slow link passes by itself. Otherwise look at the other findings, and at the replicas' logs.";
         return Some(new(true, Severity::Stopped, "stalled", problem, advice));
     }
-    let is_ready = |row: &DetailedStatus, status: &NodeStatus| {
-        status.engine.normal && row.details.as_ref().is_none_or(|it| it.not_ready.is_none())
-    };
     if cluster.connectivity().group(is_ready).is_some() {
         return None;
     }
@@ -40,6 +38,12 @@ pub(super) fn obstacle(cluster: &Cluster<'_>) -> Option<Obstacle> {
         cluster.sizes.quorum()
     );
     Some(new(false, Severity::Impaired, "too-few-ready", problem, ""))
+}
+
+fn is_ready(row: &DetailedStatus, status: &NodeStatus) -> bool {
+    status.engine.normal
+        && !status.engine.has_role(ReplicaRole::Candidate)
+        && row.details.as_ref().is_none_or(|it| it.not_ready.is_none())
 }
 
 /// Tells a cluster without a quorum from a client that is refused or cannot reach it.
@@ -80,7 +84,11 @@ fn too_few_answer(cluster: &Cluster<'_>) -> Obstacle {
         );
         return unreachable(false, "no-quorum", problem, advice);
     }
-    if cluster.connectivity().has_quorum_out_of_reach() {
+    // These may be too few to prove anything, but a replica is ready only while it works with a quorum.
+    let all_are_ready = cluster
+        .answers()
+        .all(|(row, status)| is_ready(row, status) && status.peers_up as usize + 1 >= needed);
+    if all_are_ready || cluster.connectivity().has_quorum_out_of_reach() {
         let problem = format!(
             "The cluster probably takes writes, but this machine reaches only {answered} of {n} replicas, which report \
              connections to others{silent}."
@@ -238,6 +246,14 @@ mod tests {
             "{text}"
         );
         assert!(text.contains("acme (2) (host:2 is not found)") && text.contains("UDP"), "{text}");
+    }
+
+    #[test]
+    fn one_ready_replica_is_enough_to_doubt_that_the_cluster_is_down() {
+        let mut rows = cluster(4, 0, |_, _| false);
+        (1..4).for_each(|id| rows[usize::from(id)] = row(id, None));
+        let (takes_writes, text) = told(Algorithm::Pbft, &rows);
+        assert!(takes_writes.is_none() && !text.contains("Start"), "{text}");
     }
 
     #[test]
