@@ -70,7 +70,8 @@ fn files_keep_their_bytes_texts_may_be_utf16_and_a_dash_is_standard_output() {
         echo '{"a":1}' | iconv -t utf-16 | client 0 sealed open | grep -x '{"a":1}'
         client 0 members --save - | iconv -t utf-16 >members; client 0 members --load members
         iconv -f utf-8 -t utf-16 net/genesis.toml >genesis
-        conclave-node snapshot save - --home net/node0 --wait 60 | conclave-node snapshot export - --genesis genesis --out - >state
+        conclave-node snapshot save - --home net/node0 --wait 60 2>&1 | conclave-node snapshot export - --genesis genesis --out - >state 2>&1
+        test $(client 0 export '' --layout jsonl --out - 2>&1 | wc -l) = 2
         grep Zoë state; test $(wc -l <state) = 2
         conclave-node ledger export --home net/node0 | iconv -f utf-8 -t utf-16 | conclave-node ledger audit - --genesis genesis"#;
     sh(&cluster, script).succeeds();

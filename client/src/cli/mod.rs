@@ -180,7 +180,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         });
     // Standard output stays as it is, since scripts take any JSON there for the result.
     if let Some(json) = json {
-        output::note(&json.to_string());
+        let _ = writeln!(std::io::stderr(), "{}", for_terminal(json.to_string().as_bytes()));
     }
     code
 }

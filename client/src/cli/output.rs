@@ -4,6 +4,7 @@ use conclave_client_lib::GovernError;
 use conclave_client_lib::calls::CallFailure;
 use conclave_client_lib::error::ClientError;
 use conclave_client_lib::lock::LockError;
+use conclave_config::program::streams::remarks;
 use conclave_config::program::terminal::for_terminal;
 use conclave_config::{ConfigError, ExitCode};
 use std::io::{self, IsTerminal as _, Write as _};
@@ -105,13 +106,13 @@ pub fn print_page(text: &[u8]) -> Result<bool, Failure> {
 /// Prints a warning to stderr, with control characters escaped, because it may quote what others wrote.
 pub(super) fn warn(text: &str) {
     // The command continues even if the warning cannot be shown.
-    let _ = writeln!(io::stderr(), "warning: {}", for_terminal(text.as_bytes()));
+    let _ = writeln!(remarks(), "warning: {}", for_terminal(text.as_bytes()));
 }
 
 /// Prints a remark to stderr, for a command whose standard output belongs to scripts.
 pub(super) fn note(text: &str) {
     // The command continues even if the remark cannot be shown.
-    let _ = writeln!(io::stderr(), "{}", for_terminal(text.as_bytes()));
+    let _ = writeln!(remarks(), "{}", for_terminal(text.as_bytes()));
 }
 
 /// Whether messages on stderr may have colours: on a terminal, unless the user wants none anywhere (no-color.org).

@@ -2,12 +2,17 @@
 
 use std::fs::File;
 use std::io::{self, Write};
-use std::os::fd::AsFd as _;
+use std::os::fd::{AsFd as _, BorrowedFd};
+use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Names of standard output. It is not opened a second time: if it is redirected to a file, a second handle would write from the
 /// start of that file.
 const STANDARD_OUTPUT: [&str; 4] = ["-", "/dev/stdout", "/dev/fd/1", "/proc/self/fd/1"];
+
+/// Whether a remark on standard error would end up inside the file that this process writes.
+static WOULD_SPOIL: AtomicBool = AtomicBool::new(false);
 
 /// The place to which a command writes what it makes.
 #[doc(hidden)]
@@ -25,7 +30,7 @@ impl<F> Destination<F> {
     /// # Errors
     /// Those of `create`.
     pub fn open<E>(path: &Path, create: impl FnOnce(&Path) -> Result<F, E>) -> Result<Self, E> {
-        if is_standard_output(path) { Ok(Self::Stdout) } else { create(path).map(Self::File) }
+        if takes_standard_output(path) { Ok(Self::Stdout) } else { create(path).map(Self::File) }
     }
 
     /// Flushes standard output, or calls `close` for the file.
@@ -51,6 +56,29 @@ impl<F: Write> Write for Destination<F> {
 #[must_use]
 pub fn is_standard_output(path: &Path) -> bool {
     STANDARD_OUTPUT.iter().any(|name| path.as_os_str() == *name)
+}
+
+/// As [`is_standard_output`], and if so reserves it.
+pub fn takes_standard_output(path: &Path) -> bool {
+    is_standard_output(path).then(reserve_standard_output).is_some()
+}
+
+/// Notes that standard output carries a file. If standard error leads into the same file, as under `nohup` or after `2>&1`,
+/// [`remarks`] are dropped from now on.
+pub fn reserve_standard_output() {
+    let identity = |stream: BorrowedFd<'_>| {
+        let about = File::from(stream.try_clone_to_owned().ok()?).metadata().ok()?;
+        (!about.file_type().is_char_device()).then(|| (about.dev(), about.ino()))
+    };
+    let output = identity(io::stdout().as_fd());
+    WOULD_SPOIL
+        .store(output.is_some() && output == identity(io::stderr().as_fd()), Ordering::Relaxed);
+}
+
+/// The stream for what a command says beside its result, unless it fails.
+#[must_use]
+pub fn remarks() -> Box<dyn Write> {
+    if WOULD_SPOIL.load(Ordering::Relaxed) { Box::new(io::sink()) } else { Box::new(io::stderr()) }
 }
 
 /// Opens a file, or standard input for `-`.

@@ -27,7 +27,9 @@ use crate::new_file::NewFile;
 use crate::storage::{Kind, OpenError, SharedResources};
 use conclave_config::genesis::warnings::warnings;
 use conclave_config::home::NewReplica;
-use conclave_config::program::streams::{Destination, open_input};
+use conclave_config::program::streams::{
+    Destination, open_input, remarks, reserve_standard_output,
+};
 use conclave_config::{ConfigError, ExitCode, key_exit_code};
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::quorum::Faults;
@@ -90,7 +92,7 @@ impl CommandError {
 /// Where that is closed or full, nobody reads it, and the command goes on.
 pub fn tell(line: &str) {
     let _ = writeln!(
-        io::stderr(),
+        remarks(),
         "{}",
         conclave_config::program::terminal::for_terminal(line.as_bytes())
     );
@@ -111,6 +113,7 @@ fn binary_output() -> Result<File, CommandError> {
         let message = "standard output is a terminal; redirect it to a file, and run `kubectl exec` or `docker exec` without -t";
         return Err(CommandError::new(ExitCode::InvalidInput, message));
     }
+    reserve_standard_output();
     Ok(io::stdout().as_fd().try_clone_to_owned()?.into())
 }
 

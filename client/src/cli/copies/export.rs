@@ -4,7 +4,7 @@ use clap::Args;
 use conclave_client_lib::text::thousands;
 use conclave_config::ExitCode;
 use conclave_config::files::{directory_of, sync_parent};
-use conclave_config::program::streams::is_standard_output;
+use conclave_config::program::streams::{is_standard_output, takes_standard_output};
 use conclave_consensus::execution::kv::call::Revision;
 use conclave_records::Layout;
 use serde_json::json;
@@ -84,7 +84,7 @@ fn layout_of(path: &Path) -> Result<Layout, Failure> {
 /// The file to create or replace; `None` for standard output, a pipe or a device.
 fn regular_file(path: &Path) -> io::Result<Option<PathBuf>> {
     match path.metadata() {
-        _ if is_standard_output(path) => Ok(None),
+        _ if takes_standard_output(path) => Ok(None),
         Ok(found) if found.is_dir() => Err(io::ErrorKind::IsADirectory.into()),
         Ok(found) => found.is_file().then(|| path.canonicalize()).transpose(),
         Err(_) => Ok(Some(path.to_owned())),

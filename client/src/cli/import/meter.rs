@@ -2,6 +2,7 @@
 //! seconds.
 
 use conclave_client_lib::text::thousands;
+use conclave_config::program::streams::remarks;
 use indicatif::{ProgressBar, ProgressStyle};
 use std::cell::Cell;
 use std::io::{self, IsTerminal as _, Read, Write as _};
@@ -54,7 +55,7 @@ impl Meter {
         } else if self.shown.get().elapsed() >= LINE_EVERY {
             self.shown.set(Instant::now());
             // The import goes on even if its progress cannot be shown.
-            let _ = writeln!(io::stderr(), "{}", line(records, bytes, self.length));
+            let _ = writeln!(remarks(), "{}", line(records, bytes, self.length));
         }
     }
 

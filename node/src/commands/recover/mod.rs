@@ -14,7 +14,7 @@ use super::{CommandError, unwritable};
 use crate::new_file::NewFile;
 use crate::storage::{Layered, RocksStorage};
 use conclave_config::ExitCode;
-use conclave_config::program::streams::is_standard_output;
+use conclave_config::program::streams::{remarks, takes_standard_output};
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::ledger::header;
 use conclave_consensus::execution::storage::Storage;
@@ -59,7 +59,7 @@ enum Output {
 /// When a home cannot be read or its node runs, when no ledger verifies or two ledgers contradict each other, and when
 /// the file exists or cannot be written.
 pub fn run(args: RecoverArgs, out: &mut impl Write) -> Result<(), CommandError> {
-    let takes_stdout = args.out.as_deref().is_some_and(is_standard_output);
+    let takes_stdout = args.out.as_deref().is_some_and(takes_standard_output);
     if let Some(file) =
         args.out.as_ref().filter(|file| !takes_stdout && file.symlink_metadata().is_ok())
     {
@@ -102,7 +102,7 @@ pub fn run(args: RecoverArgs, out: &mut impl Write) -> Result<(), CommandError> 
         keys,
         file,
     };
-    let mut out: &mut dyn Write = if takes_stdout { &mut std::io::stderr() } else { out };
+    let mut out: &mut dyn Write = if takes_stdout { &mut remarks() } else { out };
     match args.output {
         Output::Simple => report.print(&mut out)?,
         Output::Json => writeln!(out, "{}", report.json())?,

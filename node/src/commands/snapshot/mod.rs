@@ -10,7 +10,7 @@ use super::snapshot_input::SnapshotFile;
 use crate::http::snapshot::WAIT_MAX_S;
 use conclave_config::date;
 use conclave_config::genesis;
-use conclave_config::program::streams::is_standard_output;
+use conclave_config::program::streams::{remarks, takes_standard_output};
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::execution::snapshot_file::Summary;
 use serde_json::{Value, json};
@@ -85,7 +85,7 @@ type Facts = Vec<(&'static str, Value)>;
 /// # Errors
 /// When the snapshot is not right, or cannot be taken, read or written. Nothing has changed then.
 pub fn run(args: SnapshotArgs, out: &mut impl Write) -> Result<(), CommandError> {
-    let takes_stdout = matches!(&args.command, SnapshotCommand::Save { file: to, .. } | SnapshotCommand::Export { out: to, .. } if is_standard_output(to));
+    let takes_stdout = matches!(&args.command, SnapshotCommand::Save { file: to, .. } | SnapshotCommand::Export { out: to, .. } if takes_standard_output(to));
     let facts = match args.command {
         SnapshotCommand::Save { file, home, wait } => save::run(&file, &home, wait)?,
         SnapshotCommand::Verify { file, genesis } => {
@@ -98,7 +98,7 @@ pub fn run(args: SnapshotArgs, out: &mut impl Write) -> Result<(), CommandError>
         }
     };
     if takes_stdout {
-        return Ok(print(&mut std::io::stderr(), args.output, facts)?);
+        return Ok(print(&mut remarks(), args.output, facts)?);
     }
     Ok(print(out, args.output, facts)?)
 }
