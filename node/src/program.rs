@@ -14,6 +14,7 @@ use crate::{machine, process};
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use conclave_application::Applications;
 use conclave_config::home::node_config::{LogFormat, NodeConfig, NodeHome};
+use conclave_config::home::ownership::KeepOwner;
 use conclave_config::program::command_line::{
     CompletionsArgs, ManualArgs, without_empty_variables,
 };
@@ -130,9 +131,11 @@ pub fn main(applications: Applications) -> std::process::ExitCode {
         process::abort(&reason, ExitCode::Error);
     }
     let command = without_empty_variables(command_line());
-    let parsed = command.try_get_matches().and_then(|found| Arguments::from_arg_matches(&found));
-    let arguments = match parsed {
-        Ok(arguments) => arguments,
+    let parsed = command
+        .try_get_matches()
+        .and_then(|found| Ok((Arguments::from_arg_matches(&found)?, found)));
+    let (arguments, found) = match parsed {
+        Ok(parsed) => parsed,
         Err(error) => {
             // Help and version are errors to clap, but not to the shell.
             let code = if error.use_stderr() { ExitCode::Usage } else { ExitCode::Ok };
@@ -140,7 +143,7 @@ pub fn main(applications: Applications) -> std::process::ExitCode {
             return code.into();
         }
     };
-    match run(arguments.command) {
+    match run(arguments.command, home_in(&found)) {
         Ok(code) => code.into(),
         // The reader closed the pipe early, as `head` does, which is no failure.
         Err(CommandError::Output(error)) if error.kind() == ErrorKind::BrokenPipe => {
@@ -150,7 +153,13 @@ pub fn main(applications: Applications) -> std::process::ExitCode {
     }
 }
 
-fn run(command: Command) -> Result<ExitCode, CommandError> {
+/// The `--home` of any command.
+fn home_in(found: &clap::ArgMatches) -> Option<&PathBuf> {
+    found.try_get_one("home").ok().flatten().or_else(|| home_in(found.subcommand()?.1))
+}
+
+fn run(command: Command, home: Option<&PathBuf>) -> Result<ExitCode, CommandError> {
+    let _owner = home.map(|it| KeepOwner::of(it));
     match command {
         Command::Testnet(args) => testnet::run(args).map(|()| ExitCode::Ok),
         Command::CheckGenesis(args) => check_genesis::run(args).map(|()| ExitCode::Ok),

@@ -1,7 +1,7 @@
 //! A shell script pays once, learns why a command failed, and passes exact bytes and UTF-16 through pipes.
 
 use crate::sealed::sh;
-use conclave_tests::{Cluster, Outcome, Setup};
+use conclave_tests::{Cluster, Outcome, Setup, skipped};
 
 const PAY: &str =
     r#"client 0 call bank '{"transfer":{"from":"acme","to":"globex","amount":30}}' -w json"#;
@@ -86,4 +86,23 @@ fn a_quiet_stream_ends_when_its_reader_leaves() {
     let cluster = with_module("invoices", r#"{"banks":[]}"#);
     let script = "client 0 events invoices | head -1; client 0 watch invoices/ --prefix --rev 1 | head -1; client 0 elect e --listen | true";
     assert_eq!(sh(&cluster, script).succeeds().stdout.lines().count(), 2);
+}
+
+#[test]
+fn files_that_root_makes_in_a_home_belong_to_its_owner_and_older_ones_stay() {
+    if !rustix::process::geteuid().is_root() {
+        return skipped("files in another user's home", "the test does not run as root");
+    }
+    let mut cluster = crate::sealed::start(Setup::default());
+    let first = "chown -R 65534:65534 net/client2; touch old; ln old net/client2
+        conclave-node snapshot save backup --home net/node0 --wait 60; owner 2 sealed key --out net/client2; client 2 put k v";
+    sh(&cluster, first).succeeds();
+    cluster.stop_all();
+    let restore = "chown -R 65534:65534 net/node0; export CONCLAVE_HOME=net/node0
+        conclave-node repair set-ledger-aside; conclave-node snapshot restore backup";
+    sh(&cluster, restore).succeeds();
+    assert_eq!(
+        sh(&cluster, "find net/client2 net/node0 -uid 0 -o -gid 0").stdout,
+        "net/client2/old\n"
+    );
 }

@@ -43,6 +43,7 @@ pub use coordination::job::watchdog::enable_watchdog;
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use conclave_config::ExitCode;
+use conclave_config::home::ownership::KeepOwner;
 use conclave_config::program::command_line::{
     CompletionsArgs, ManualArgs, without_empty_variables,
 };
@@ -239,6 +240,7 @@ pub fn program() -> clap::Command {
 }
 
 fn dispatch(command: Command, common: &Common) -> Result<ExitCode, Failure> {
+    let _owner = common.home_path().map(KeepOwner::of);
     match command {
         Command::Put(command) => common.block_on(command.run(common)),
         Command::Get(command) => common.block_on(command.run(common)),

@@ -29,6 +29,8 @@ pub mod members_file;
 pub mod node_config;
 pub mod own_replicas;
 pub mod owner_file;
+#[doc(hidden)]
+pub mod ownership;
 pub mod recipient_file;
 pub mod replica_keys;
 pub mod restoring;

@@ -4,6 +4,7 @@ use super::{CommandError, tell};
 use conclave_config::home::client_config::{self, ClientConfig};
 use conclave_config::home::members_file::MembersFile;
 use conclave_config::home::node_config::NodeHome;
+use conclave_config::home::ownership::KeepOwner;
 use conclave_config::home::{independence, own_replicas, owner_file, replica_keys};
 use conclave_config::{ExitCode, genesis, shell_word};
 use conclave_crypto::PublicKey;
@@ -35,6 +36,7 @@ pub fn run(
     }
     let owner = directory.join(owner_file::HOME_NAME);
     clients.extend(owner.join(client_config::FILE_NAME).exists().then_some(owner));
+    let _owners = Vec::from_iter(clients.iter().map(|it| KeepOwner::of(it)));
     let mut places = vec![directory.clone()];
     for client in &clients {
         places.push(place_in(client, &home)?);
@@ -54,6 +56,13 @@ pub fn run(
         writeln!(out, "replica {id} is independent from its next start on")?;
     } else {
         writeln!(out, "replica {id} is already set to be independent")?;
+    }
+    if std::env::var_os("CONCLAVE_SOURCE").is_some()
+        && std::env::var_os("CONCLAVE_NODE_INDEPENDENT").is_none()
+    {
+        tell(
+            "warning: this setting is lost with the volume; also set CONCLAVE_NODE_INDEPENDENT=true, or the chart's settings.independent",
+        );
     }
     for (place, mut listed) in places.iter().zip(listed) {
         // The keys of the organization's other replicas stay.

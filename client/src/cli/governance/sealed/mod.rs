@@ -10,6 +10,7 @@ use clap::{Args, Subcommand};
 use conclave_client_lib::client::Client;
 use conclave_client_lib::sealing::HandedOut;
 use conclave_config::client_key::Passphrase;
+use conclave_config::home::ownership::KeepOwner;
 use conclave_config::home::{encryption_keys, recipient_file, seals_file};
 use conclave_config::program::command_line::on_disk;
 use conclave_config::{ExitCode, shell_word};
@@ -128,6 +129,7 @@ async fn hand_out(
 ) -> Result<(), Failure> {
     let file = out.join(format!("{}N", encryption_keys::FILE_PREFIX));
     let passphrase = encrypts.then(|| Passphrase::for_new_key(&file)).transpose()?;
+    let _owner = KeepOwner::of(out);
     let HandedOut { files, disputed, .. } =
         client.hand_out(out, passphrase.as_ref()).await.map_err(ask::explain)?;
     for prefix in disputed {
