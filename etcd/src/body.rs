@@ -31,15 +31,10 @@ pub(crate) struct Budget {
     discards: Semaphore,
 }
 
-impl Default for Budget {
-    fn default() -> Self {
-        Self::new(BYTES_MAX)
-    }
-}
-
 impl Budget {
-    fn new(bytes: usize) -> Self {
-        Self { bytes: Semaphore::new(bytes), discards: Semaphore::new(DISCARDS_MAX) }
+    /// A budget of so many bytes, or of [`BYTES_MAX`].
+    pub(crate) fn new(bytes: usize) -> Self {
+        Self { bytes: Semaphore::new(bytes.min(BYTES_MAX)), discards: Semaphore::new(DISCARDS_MAX) }
     }
 
     /// Reads a body of at most `bytes_max` bytes. They are charged until the permit is dropped.

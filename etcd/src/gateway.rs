@@ -41,6 +41,8 @@ pub struct Options {
     pub stale_reads: bool,
     /// The prefix under which all keys of etcd's API lie. Its clients do not see it.
     pub namespace: Vec<u8>,
+    /// The memory that the process may use, to which the gateway fits its requests and responses. Bytes.
+    pub memory_limit: Option<u64>,
     /// The routes under `/conclave/`.
     pub own_routes: Option<Box<dyn OwnRoutes>>,
 }
@@ -62,8 +64,11 @@ pub(crate) struct Gateway {
 
 impl Gateway {
     pub(crate) fn new(cluster: Box<dyn Cluster>, identity: Identity, options: Options) -> Self {
-        let (metrics, budget) = (Metrics::new(), Budget::default());
-        let (memory, latest) = (ResponseMemory::default(), AtomicU64::new(0));
+        // Decoding a request and encoding a response take several times their size.
+        let share =
+            options.memory_limit.and_then(|it| usize::try_from(it / 8).ok()).unwrap_or(usize::MAX);
+        let (metrics, budget) = (Metrics::new(), Budget::new(share));
+        let (memory, latest) = (ResponseMemory::new(share), AtomicU64::new(0));
         let cluster = namespace::under(&options.namespace, cluster);
         let (needs, is_stopping) = (Vec::new(), watch::Sender::new(false));
         Self { options, cluster, identity, metrics, budget, memory, needs, is_stopping, latest }

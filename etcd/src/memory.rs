@@ -19,8 +19,11 @@ const ONE_BYTES_MAX: usize = 256 << 20;
 const ALL_BYTES_MAX: usize = 512 << 20;
 
 /// The bytes of all responses.
-#[derive(Clone, Default)]
-pub(crate) struct ResponseMemory(Arc<AtomicUsize>);
+#[derive(Clone)]
+pub(crate) struct ResponseMemory {
+    held: Arc<AtomicUsize>,
+    most: usize,
+}
 
 /// The bytes of one response, which count until this is dropped.
 pub(crate) struct Reservation {
@@ -36,6 +39,11 @@ struct Unsent {
 }
 
 impl ResponseMemory {
+    /// Memory for so many bytes, or for [`ALL_BYTES_MAX`].
+    pub(crate) fn new(bytes: usize) -> Self {
+        Self { held: Arc::default(), most: bytes.min(ALL_BYTES_MAX) }
+    }
+
     /// An empty reservation.
     pub(crate) fn reserve(&self) -> Reservation {
         Reservation { all: self.clone(), bytes: AtomicUsize::new(0), refusal: OnceLock::new() }
@@ -47,12 +55,14 @@ impl Reservation {
     /// the memory would wait for each other.
     pub(crate) fn resize(&self, bytes: usize) -> bool {
         let before = self.bytes.load(Ordering::Relaxed);
-        let resized = |all: usize| Some(all - before + bytes).filter(|all| *all <= ALL_BYTES_MAX);
-        let refusal = if bytes > ONE_BYTES_MAX {
-            let mib = ONE_BYTES_MAX >> 20;
+        let resized = |all: usize| Some(all - before + bytes).filter(|all| *all <= self.all.most);
+        let most = ONE_BYTES_MAX.min(self.all.most);
+        let refusal = if bytes > most {
+            let mib = most >> 20;
             let sentence = format!("the response is larger than {mib} MiB; read it with a limit");
             own(Code::ResourceExhausted, sentence)
-        } else if self.all.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, resized).is_err() {
+        } else if self.all.held.fetch_update(Ordering::Relaxed, Ordering::Relaxed, resized).is_err()
+        {
             TOO_MANY_REQUESTS.into()
         } else {
             self.bytes.store(bytes, Ordering::Relaxed);
@@ -85,7 +95,7 @@ impl Reservation {
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        self.all.0.fetch_sub(*self.bytes.get_mut(), Ordering::Relaxed);
+        self.all.held.fetch_sub(*self.bytes.get_mut(), Ordering::Relaxed);
     }
 }
 
@@ -102,7 +112,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_response_counts_until_its_last_bytes_are_written() {
-        let memory = ResponseMemory::default();
+        let memory = ResponseMemory::new(usize::MAX);
         let [first, second, third] = [(); 3].map(|()| memory.reserve());
         assert!(first.resize(ONE_BYTES_MAX) && second.resize(ONE_BYTES_MAX));
         let response = Response::new(Body::new(Full::new(Bytes::from("entries"))));

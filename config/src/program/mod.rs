@@ -4,6 +4,7 @@
 pub mod command_line;
 pub(crate) mod date;
 pub(crate) mod exit_code;
+pub mod memory;
 pub mod output;
 pub(crate) mod shell;
 #[cfg(not(target_arch = "wasm32"))]

@@ -8,6 +8,7 @@
 //! `threads` (their start and their end), `endpoints` (the
 //! transport's configuration and the receivers of its events), `wiring` (the queues and handles of each thread).
 
+mod caches;
 mod endpoints;
 mod error;
 mod identity;
@@ -31,6 +32,7 @@ use conclave_config::ConfigError;
 use conclave_config::Protocol;
 use conclave_config::home::node_config::NodeHome;
 use conclave_config::home::node_config::NodeSettings;
+use conclave_config::program::memory;
 use conclave_consensus::agreement::engine::{Effect, Engine, JournalKey, Record};
 use conclave_consensus::common::membership::{Genesis, Member};
 use conclave_consensus::common::message::LedgerTip;
@@ -255,6 +257,10 @@ struct Node {
 
 impl Node {
     fn new(directory: PathBuf, home: NodeHome, settings: &NodeSettings) -> Self {
+        let wanted =
+            [home.config.block_cache_mb, home.config.write_buffer_mb, settings.trie_cache_mb];
+        let [block_cache_mb, write_buffer_mb, trie_cache_mb] =
+            caches::fitted(wanted, memory::limit());
         Self {
             id: home.member.id,
             home: directory,
@@ -266,13 +272,10 @@ impl Node {
             former_key: None,
             cannot_listen: None,
             data: home.config.data.clone(),
-            resources: SharedResources::new(
-                home.config.block_cache_mb,
-                home.config.write_buffer_mb,
-            ),
+            resources: SharedResources::new(block_cache_mb, write_buffer_mb),
             retention: home.config.retention(),
             is_independent: settings.independent,
-            trie_cache_bytes: usize::try_from(settings.trie_cache_mb << 20).unwrap_or(usize::MAX),
+            trie_cache_bytes: usize::try_from(trie_cache_mb << 20).unwrap_or(usize::MAX),
             listen: home.listen_address,
             client_listen: home.client_listen_address,
             given_listen: (home.config.listen_address, home.config.client_listen_address),

@@ -8,6 +8,7 @@ mod refusals;
 
 use clap::Args;
 use conclave_config::ExitCode;
+use conclave_config::program::memory;
 use conclave_etcd::{Identity, Options};
 use std::io;
 use std::pin::pin;
@@ -99,6 +100,7 @@ impl Gateway {
             tokio::spawn(async move { refusals::check_namespace(&client, &namespace).await });
         // The warnings should come before the first write, but the gateway also starts while the cluster is down.
         let _ = tokio::time::timeout(STATUS_TIMEOUT, check).await;
+        options.memory_limit = memory::limit();
         options.logs_writes = self.log_writes;
         options.stale_reads = self.stale_reads;
         options.own_routes = Some(Box::new(Api::new(&backend, self.allow_calls)));
