@@ -14,6 +14,20 @@ groups:
             If the process has ended, the last line of its log says why; start it again, and it catches up by itself. If it
             runs, check that Prometheus can reach its `http_address`.
 
+      - alert: ConclaveReplicaMissing
+        # A Pod that is gone or cannot be scheduled is not a target, so it has no `up`. A new Pod has the name of the old one.
+        expr: >-
+          (group by (job, namespace, pod) (last_over_time(up{job="conclave"}[1d])) unless on (namespace, pod) up{job="conclave"})
+          or on (job) absent(up{job="conclave"})
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "Prometheus does not find the replica {{ $labels.pod }}"
+          runbook: docs/operate/containers.md#kubernetes
+          action: >-
+            `kubectl describe pod` says why it does not run. Elsewhere, check that the job is named conclave. If you have removed
+            the replica, silence this for a day.
+
       - alert: ConclaveQuorumLost
         # Replicas of earlier releases export only their connections.
         expr: (conclave_voters_available or conclave_peers_up + 1) < conclave_quorum

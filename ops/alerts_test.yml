@@ -79,6 +79,7 @@ tests:
       - { series: 'conclave_quorum{instance="d"}', values: '1x20' }
       - { series: 'conclave_voters_available{instance="d"}', values: '1x20' }
       - { series: 'conclave_peers_up{instance="e"}', values: '3x20' }
+      - { series: 'up{job="conclave",instance="a"}', values: '1x20' }
       - { series: 'conclave_quorum{instance="e"}', values: '3x20' }
       - { series: 'conclave_voters_available{instance="e"}', values: '2x20' }
     promql_expr_test:
@@ -218,3 +219,13 @@ tests:
       - { series: 'conclave_ledger_differences_total{instance="a"}', values: '0x240' }
     promql_expr_test:
       - { expr: 'count_over_time(ALERTS{alertstate="firing"}[1h])', eval_time: 1h, exp_samples: [] }
+  - name: a Pod that vanishes pages, and one that returns under another address does not
+    interval: 1m
+    input_series:
+      - { series: 'up{job="conclave",instance="a",pod="gone-0"}', values: '1 1 stale' }
+      - { series: 'up{job="conclave",instance="b",pod="moved-0"}', values: '1 1 stale' }
+      - { series: 'up{job="conclave",instance="c",pod="moved-0"}', values: '_x4 1x10' }
+    promql_expr_test:
+      - expr: count by (alertname, pod) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{ labels: '{alertname="ConclaveReplicaMissing",pod="gone-0"}', value: 1 }]

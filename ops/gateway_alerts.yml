@@ -14,6 +14,18 @@ groups:
             If the process has ended, `journalctl -u conclave-gateway` says why. If it runs, check that Prometheus can reach the
             address of `--listen-metrics`.
 
+      - alert: ConclaveGatewayMissing
+        # Its Pods get new names, so the chart's PodMonitor names their release.
+        expr: >-
+          group by (namespace, app_kubernetes_io_instance) (last_over_time(up{job="conclave-gateway"}[1d]))
+          unless on (namespace, app_kubernetes_io_instance) up{job="conclave-gateway"}
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "Prometheus no longer finds a gateway of {{ $labels.app_kubernetes_io_instance }}"
+          runbook: docs/operate/containers.md#kubernetes
+          action: "`kubectl describe pod` says why it does not run. If you have removed the gateway, silence this for a day."
+
       - alert: ConclaveGatewayNotReady
         expr: conclave_gateway_ready == 0
         for: 1m

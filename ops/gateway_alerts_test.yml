@@ -26,3 +26,12 @@ tests:
         eval_time: 2m
         exp_samples:
           - { labels: 'ALERTS{alertname="ConclaveGatewayCertificateExpires", alertstate="firing", instance="a", severity="warning"}', value: 1 }
+  - interval: 1m
+    input_series:
+      - { series: 'up{job="conclave-gateway", pod="a", app_kubernetes_io_instance="gone"}', values: '1 1 stale' }
+      - { series: 'up{job="conclave-gateway", pod="b", app_kubernetes_io_instance="rolled"}', values: '1 1 stale' }
+      - { series: 'up{job="conclave-gateway", pod="c", app_kubernetes_io_instance="rolled"}', values: '_ 1x10' }
+    promql_expr_test:
+      - expr: count by (alertname, app_kubernetes_io_instance) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{ labels: '{alertname="ConclaveGatewayMissing", app_kubernetes_io_instance="gone"}', value: 1 }]

@@ -7,6 +7,7 @@ metadata:
   labels: {{ merge dict .Values.prometheus.labels (.Values.commonLabels | default dict) | toJson }}
 spec:
   jobLabel: app.kubernetes.io/name
+  podTargetLabels: [app.kubernetes.io/instance]
   selector:
     matchLabels:
       app.kubernetes.io/instance: {{ .Release.Name | quote }}
