@@ -22,7 +22,7 @@ awaitFirstStart: false
 # Runs the Pod without its replica, so that `kubectl exec` can work on the volume.
 maintenance: false
 
-# Settings of node.toml, such as `keep_hours: 720` or `log_filter: debug`. With IPv6, listen on "[::]". Keep the ports.
+# Settings of node.toml, such as `independent: true` or `keep_hours: 720`. With IPv6, listen on "[::]". Keep the ports.
 settings:
   listen_address: 0.0.0.0:27100
   client_listen_address: 0.0.0.0:27101
@@ -33,8 +33,9 @@ storage:
   size: 20Gi
   className: ""
 
+# With a limit on memory, the caches take at most half of it. docs/operate/sizing.md says what else a replica may need.
 resources:
-  requests: { cpu: "1", memory: 1Gi }
+  requests: { cpu: "1", memory: 2Gi }
 nodeSelector: {}
 tolerations: []
 affinity: {}
@@ -72,7 +73,7 @@ gateway:
   enabled: false
   # Each gateway uses two of the sessions that its key may have open.
   replicas: 1
-  # The name of a Secret with the `key` of a client, and its `passphrase` if it has one.
+  # The name of a Secret with the `key` of a client, and if it has them its `passphrase`, `own-replicas` and `encryption-key.N`.
   keySecret: ""
   # The name of a Secret with `tls.crt`, `tls.key`, and the `ca.crt` that signs the callers' certificates.
   tlsSecret: ""
@@ -80,8 +81,10 @@ gateway:
   listenHost: 0.0.0.0
   # Further options of `conclave gateway`, such as --allowed-name=shop.
   options: []
+  # A response may have an eighth of the limit.
   resources:
-    requests: { cpu: 100m, memory: 128Mi }
+    requests: { cpu: 100m, memory: 512Mi }
+    limits: { memory: 512Mi }
   affinity: {}
   extraEnv: []
   extraVolumes: []

@@ -18,4 +18,6 @@ spec:
   selector:
     matchLabels: { app.kubernetes.io/name: conclave }
   {{- end }}
+    # A Pod in maintenance is ready, but runs no replica.
+    matchExpressions: [{ key: conclave/maintenance, operator: DoesNotExist }]
 {{- end }}

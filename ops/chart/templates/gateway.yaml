@@ -57,6 +57,10 @@ spec:
           ports:
             - { name: etcd, containerPort: 2379 }
             - { name: http, containerPort: 2381 }
+          {{- if semverCompare ">=1.30.0-0" .Capabilities.KubeVersion.Version }}
+          # Connections keep coming until every node has heard that this Pod stops.
+          lifecycle: { preStop: { sleep: { seconds: 5 } } }
+          {{- end }}
           livenessProbe:
             httpGet: { path: /livez, port: http }
             timeoutSeconds: 5

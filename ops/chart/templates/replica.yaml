@@ -22,7 +22,9 @@ spec:
     matchLabels: {{- include "conclave.replicaLabels" . | nindent 6 }}
   template:
     metadata:
-      {{- include "conclave.metadata" (list . "conclave.replicaLabels" .Values.podLabels .Values.podAnnotations) | nindent 6 }}
+      {{- $labels := merge dict (.Values.podLabels | default dict) }}
+      {{- if .Values.maintenance }}{{ $_ := set $labels "conclave/maintenance" "true" }}{{ end }}
+      {{- include "conclave.metadata" (list . "conclave.replicaLabels" $labels .Values.podAnnotations) | nindent 6 }}
     spec:
       {{- include "conclave.pod" . | nindent 6 }}
       affinity: {{ toJson .Values.affinity }}
@@ -53,10 +55,10 @@ spec:
             httpGet: { path: /livez, port: http }
             timeoutSeconds: 5
             failureThreshold: 6
-          {{- end }}
           readinessProbe:
             httpGet: { path: /readyz, port: http }
             timeoutSeconds: 5
+          {{- end }}
       volumes:
         - name: tmp
           emptyDir: {}

@@ -121,6 +121,19 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_chart_takes_every_setting_that_its_source_does_not_fix() {
+        let schema: serde_json::Value =
+            include_str!("../../../../ops/chart/values.schema.json").parse().unwrap();
+        let mut allowed =
+            schema["properties"]["settings"]["properties"].as_object().unwrap().clone();
+        let keys = SETTINGS.iter().map(|(key, ..)| *key);
+        let fixed =
+            Vec::from_iter(keys.filter(|key| allowed.remove(&key.replace('.', "_")).is_none()));
+        assert_eq!(fixed, ["replica", "genesis", "cluster", "key", "data"]);
+        assert!(allowed.is_empty(), "{allowed:?}");
+    }
+
+    #[test]
     fn only_a_misspelt_variable_gets_a_suggestion() {
         let meant = |name| NodeConfig::meant_variable(&format!("{PREFIX}{name}"));
         assert_eq!(meant("KEEP_HOUR").as_deref(), Some("CONCLAVE_NODE_KEEP_HOURS"));
