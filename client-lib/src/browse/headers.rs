@@ -55,14 +55,22 @@ impl Browser {
         }
     }
 
-    /// The hash of a block. Where replicas may lie, f+1 of them vouch for it.
+    /// The hashes of some blocks, which are asked for together. Where replicas may lie, f+1 of them vouch for each.
     #[doc(hidden)]
-    pub async fn block_hash(&mut self, height: Sequence) -> Result<Digest, BrowseError> {
-        let MarkedHeader { header, mark, .. } = self.header(height).await?;
-        if mark == Mark::Reported && self.replicas_may_lie() {
-            return Err(self.unavailable(&format!("block {height}")));
-        }
-        Ok(header.hash())
+    pub async fn block_hashes<const N: usize>(
+        &mut self,
+        heights: [Sequence; N],
+    ) -> [Result<Digest, BrowseError>; N] {
+        self.establish(heights).await;
+        heights.map(|height| {
+            let found = self
+                .headers
+                .get(&height)
+                .filter(|it| it.mark > Mark::Reported || !self.replicas_may_lie());
+            found
+                .map(|it| it.header.hash())
+                .ok_or_else(|| self.unavailable(&format!("block {height}")))
+        })
     }
 
     /// The header of one block.

@@ -6,6 +6,7 @@ use conclave_tests::hosts::Network;
 use conclave_tests::postgres::Postgres;
 use conclave_tests::shell::Shell;
 use conclave_tests::{Cluster, Outcome, Running, Setup};
+use rustix::process::Signal;
 
 /// Starts a mirror of this prefix, and waits until it is current.
 fn follow(cluster: &Cluster, postgres: &Postgres, prefix: &str) -> Running {
@@ -113,6 +114,26 @@ fn a_mirror_refuses_a_table_that_is_not_its_own_and_a_ledger_that_went_back() {
 }
 
 #[test]
+fn a_running_mirror_notices_a_restore_that_it_has_slept_through() {
+    let Some(postgres) = Postgres::start() else { return };
+    let mut cluster = Cluster::start();
+    let mut mirror = follow(&cluster, &postgres, "t/");
+    cluster.stop_all();
+    sh(&cluster, "mkdir backup; cp -a net/node? backup").succeeds();
+    cluster.start_all();
+    sh(&cluster, "client 0 put t/lost 1").succeeds();
+    postgres.until("SELECT key FROM t", "t/lost");
+    mirror.signal(Signal::STOP);
+    cluster.stop_all();
+    sh(&cluster, "rm -r net/node?; mv backup/* net").succeeds();
+    cluster.start_all();
+    sh(&cluster, "for i in $(seq 20); do client 0 put t/$i 1; done").succeeds();
+    mirror.signal(Signal::CONT);
+    assert_eq!(mirror.ends(), Some(4), "{}", mirror.output());
+    assert_eq!(postgres.sql("SELECT key FROM t"), "t/lost");
+}
+
+#[test]
 fn a_table_has_plaintexts_only_while_its_mirror_is_asked_to_decrypt() {
     let Some(postgres) = Postgres::start() else { return };
     let cluster = sealed::start(Setup::default());
@@ -121,7 +142,8 @@ fn a_table_has_plaintexts_only_while_its_mirror_is_asked_to_decrypt() {
     for (option, expected) in
         [("--decrypt", "31415926|27182818"), ("", "|5"), ("--decrypt", "31415926|27182818")]
     {
-        once(&cluster, &postgres, &format!("'' --table t {option}")).succeeds();
+        let said = once(&cluster, &postgres, &format!("'' --table t {option}")).succeeds().stderr;
+        assert_eq!(said.contains("stay sealed"), option.is_empty(), "{said}");
         assert_eq!(
             postgres.sql(
                 "SELECT sum((value->'price')::int), sum((value#>'{bid,$opened}')::int) FROM t"
@@ -164,6 +186,8 @@ fn a_mirror_checks_as_much_of_a_certificate_as_sslmode_demands() {
         ("db", "sslmode=require&sslrootcert=stranger.crt", 6),
         ("other", "sslmode=verify-ca&sslrootcert=authority.crt", 0),
         ("other", "sslmode=verify-full&sslrootcert=authority.crt", 6),
+        ("db", "sslmode=verify-full&sslrootcert=db.crt", 0),
+        ("db", "gssencmode=require", 3),
         ("db", "sslmode=verify", 3),
     ] {
         connect(name, options).exits(code);

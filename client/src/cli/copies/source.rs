@@ -7,6 +7,8 @@ use conclave_consensus::clients::frames::page_wire::PageQuery;
 use conclave_consensus::clients::sealing::inputs::{envelopes_in, has_opened};
 use conclave_consensus::execution::kv::call::{KeyRange, Range, Revision};
 
+use crate::cli::output::Failure;
+
 /// The keys under one prefix.
 pub(crate) struct Source {
     pub(crate) client: Client,
@@ -18,6 +20,19 @@ impl Source {
     pub(crate) fn new(client: &Client, prefix: Vec<u8>, decrypts: bool) -> Self {
         let client = if decrypts { client.clone() } else { client.clone().with_envelopes() };
         Self { client, prefix, decrypts }
+    }
+
+    /// Refuses to decrypt with a key that cannot be read, since the copy would have envelopes in place of its values.
+    pub(super) async fn check_keys(&self) -> Result<(), Failure> {
+        let fault = if self.decrypts { self.client.fault_of_keys().await } else { None };
+        fault.map_or(Ok(()), |why| Err(Failure::invalid(why)))
+    }
+
+    /// Words for the values that are not decrypted.
+    pub(super) fn sealed_values(&self) -> String {
+        let why =
+            if self.decrypts { "this home cannot decrypt them" } else { "--decrypt was not given" };
+        format!("values that stay sealed, since {why}")
     }
 
     /// The pages at a revision, by default the current one.

@@ -1,6 +1,8 @@
 //! Connects to PostgreSQL, with the TLS that libpq's `sslmode` asks for.
 
 use conclave_config::ExitCode;
+use rustls::CertificateError::{ExpiredContext, NotValidYetContext};
+use rustls::Error::InvalidCertificate;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{
@@ -128,17 +130,24 @@ impl ServerCertVerifier for Verifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
         let parsed = ParsedCertificate::try_from(own)?;
-        // Many servers sign their own certificate, which the user then trusts directly.
-        if let Some(trusted) = self.trusted.as_ref().filter(|it| !it.contains(own)) {
+        if let Some(trusted) = &self.trusted {
             let mut roots = RootCertStore::empty();
             roots.add_parsable_certificates(trusted.iter().cloned());
-            verify_server_cert_signed_by_trust_anchor(
+            let chained = verify_server_cert_signed_by_trust_anchor(
                 &parsed,
                 &roots,
                 intermediates,
                 now,
                 self.algorithms.all,
-            )?;
+            );
+            // Many servers sign their own certificate, which the user then trusts directly. Dates are checked before the chain.
+            let is_out_of_date = matches!(
+                chained,
+                Err(InvalidCertificate(ExpiredContext { .. } | NotValidYetContext { .. }))
+            );
+            if is_out_of_date || !trusted.contains(own) {
+                chained?;
+            }
         }
         if self.checks_name {
             verify_server_name(&parsed, name)?;

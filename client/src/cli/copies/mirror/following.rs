@@ -4,6 +4,7 @@ use conclave_client_lib::browse::Browser;
 use conclave_client_lib::client::Client;
 use conclave_client_lib::{WatchError, WatchOptions, Watcher};
 use conclave_config::ExitCode;
+use conclave_consensus::clients::frames::page_wire::Tip;
 use conclave_consensus::execution::kv::call::{Entry, EventKind, Revision};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,10 +14,13 @@ use super::error::Error;
 use super::table::{Progress, Table};
 use crate::cli::copies::source::Source;
 use crate::cli::import::meter::Meter;
-use crate::cli::output::{Failure, note};
+use crate::cli::output::{Failure, note, warn};
 
-/// How long changes are gathered for one transaction.
-const GATHERING: Duration = Duration::from_millis(100);
+/// The least time between two transactions, each of which costs the replicas a signature.
+const PACE: Duration = Duration::from_millis(100);
+
+/// The least time for which changes are gathered.
+const GATHERING: Duration = Duration::from_millis(20);
 
 /// A transaction takes no further revision once its changes have so many bytes.
 const BATCH_BYTES: usize = 8 << 20;
@@ -32,6 +36,8 @@ pub(super) struct Follower<'a> {
     /// The revision of the table; `None` if the keys have to be listed.
     revision: Option<Revision>,
     watcher: Option<Watcher>,
+    /// The earliest time for the next transaction.
+    due: Instant,
 }
 
 /// The changes of some whole revisions, with the last entry of each key; `None` if it was deleted.
@@ -47,21 +53,12 @@ impl<'a> Follower<'a> {
         table: Table<'a>,
         reload: bool,
     ) -> Result<Self, Error> {
-        let (client, mut revision) = (&source.client, None);
-        let tip = read_tip(client, None).await?;
-        if let Some(stored) = table.progress().filter(|_| !reload) {
-            // A ledger that went back may have grown again. If the block is pruned, a listing is right in any case.
-            let block = Browser::open(client).await?.block_hash(stored.height).await.ok();
-            if tip.height < stored.height
-                || tip.revision < stored.revision
-                || block.is_some_and(|it| it != stored.block)
-            {
-                return Err(Error::went_back());
-            }
-            revision = (block.is_some() && table.is_decrypted() == source.decrypts)
-                .then_some(stored.revision);
-        }
-        Ok(Self { source, table, tip, revision, watcher: None })
+        let stored = table.progress().filter(|_| !reload);
+        let (tip, continues) = read_tip(&source.client, stored).await?;
+        let revision = stored
+            .filter(|_| continues && table.is_decrypted() == source.decrypts)
+            .map(|it| it.revision);
+        Ok(Self { source, table, tip, revision, watcher: None, due: Instant::now() })
     }
 
     /// Returns once the table has all that was written before this follower began.
@@ -70,6 +67,7 @@ impl<'a> Follower<'a> {
         loop {
             self.step().await?;
             if let Some(revision) = self.revision.filter(|it| *it >= wanted) {
+                self.table.remarks().await?.iter().for_each(|remark| warn(remark));
                 return Ok(revision);
             }
         }
@@ -88,7 +86,7 @@ impl<'a> Follower<'a> {
             Some(watcher) => watcher,
             none => none.insert(watch(self.source, revision).await?),
         };
-        match gather(watcher).await {
+        match gather(watcher, self.due).await {
             Ok(Some(batch)) => return self.apply(batch).await,
             Ok(None) => watcher.request_progress().await?,
             Err(WatchError::Compacted(_)) => {
@@ -105,7 +103,7 @@ impl<'a> Follower<'a> {
     }
 
     async fn list(&mut self) -> Result<(), Error> {
-        self.tip = read_tip(&self.source.client, Some(self.tip)).await?;
+        (self.tip, _) = read_tip(&self.source.client, Some(self.tip)).await?;
         let (mut pages, meter, mut count) =
             (self.source.pages(Some(self.tip.revision)), Meter::new(0), 0);
         self.table.begin().await?;
@@ -122,6 +120,7 @@ impl<'a> Follower<'a> {
     }
 
     async fn apply(&mut self, Batch { changes, revision }: Batch) -> Result<(), Error> {
+        self.due = Instant::now() + PACE;
         let write = async {
             self.table.begin().await?;
             self.table
@@ -135,7 +134,17 @@ impl<'a> Follower<'a> {
                 .await?;
             self.put(changes.into_values().flatten().collect()).await
         };
-        (self.tip, ()) = tokio::try_join!(read_tip(&self.source.client, Some(self.tip)), write)?;
+        let known = Progress { revision, ..self.tip };
+        let ((tip, continues), ()) =
+            tokio::try_join!(read_tip(&self.source.client, Some(known)), write)?;
+        if !continues {
+            let why = format!(
+                "the replicas do not confirm block {}, from which it would go on",
+                known.height
+            );
+            return Err(Error::Outage(Failure::new(ExitCode::Unreachable, why)));
+        }
+        self.tip = tip;
         self.commit(revision).await
     }
 
@@ -153,14 +162,23 @@ impl<'a> Follower<'a> {
     }
 }
 
-/// The ledger's revision, and a block whose hash covers it.
-async fn read_tip(client: &Client, known: Option<Progress>) -> Result<Progress, Error> {
-    let tip = client.barrier().await?;
-    let block = match known.filter(|it| it.height == tip.height) {
-        Some(known) => known.block,
-        None => Browser::open(client).await?.block_hash(tip.height).await?,
+/// The ledger's revision with a block whose hash covers it, and whether it is proven to continue a known state. It is not if
+/// that state's block is pruned; a listing is right in any case.
+async fn read_tip(client: &Client, known: Option<Progress>) -> Result<(Progress, bool), Error> {
+    let (tip, browser) = tokio::join!(client.barrier(), Browser::open(client));
+    let Tip { revision, height, .. } = tip?;
+    let [block, earlier] =
+        browser?.block_hashes([height, known.map_or(height, |it| it.height)]).await;
+    // A ledger that went back may have grown again.
+    let is_lost = |it: Progress| {
+        height < it.height
+            || revision < it.revision
+            || earlier.as_ref().is_ok_and(|hash| *hash != it.block)
     };
-    Ok(Progress { revision: tip.revision, height: tip.height, block })
+    if known.is_some_and(is_lost) {
+        return Err(Error::went_back());
+    }
+    Ok((Progress { revision, height, block: block? }, earlier.is_ok()))
 }
 
 async fn watch(source: &Source, after: Revision) -> Result<Watcher, Error> {
@@ -175,10 +193,10 @@ async fn watch(source: &Source, after: Revision) -> Result<Watcher, Error> {
 }
 
 /// The next changes; `None` if the watch stays silent.
-async fn gather(watcher: &mut Watcher) -> Result<Option<Batch>, WatchError> {
+async fn gather(watcher: &mut Watcher, due: Instant) -> Result<Option<Batch>, WatchError> {
     let Ok(first) = timeout(SILENCE, watcher.next()).await else { return Ok(None) };
     let (mut next, mut changes, mut bytes, end) =
-        (first?, BTreeMap::new(), 0, Instant::now() + GATHERING);
+        (first?, BTreeMap::new(), 0, due.max(Instant::now() + GATHERING));
     loop {
         for event in &next.events {
             let entry = &event.entry;

@@ -86,6 +86,7 @@ impl Mirror {
         settings: &Settings,
         name: &Name,
     ) -> Result<(), Failure> {
+        source.check_keys().await?;
         let mut attempts = Attempts::default();
         loop {
             match self.attempt(source, settings, name, &mut attempts).await {

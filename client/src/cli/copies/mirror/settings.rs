@@ -9,7 +9,7 @@ use std::path::Path;
 
 use crate::cli::output::warn;
 
-const VARIABLES: [(&str, &str); 19] = [
+const VARIABLES: [(&str, &str); 23] = [
     ("application_name", "PGAPPNAME"),
     ("channel_binding", "PGCHANNELBINDING"),
     ("connect_timeout", "PGCONNECT_TIMEOUT"),
@@ -30,6 +30,10 @@ const VARIABLES: [(&str, &str); 19] = [
     ("require_auth", "PGREQUIREAUTH"),
     ("service", "PGSERVICE"),
     ("sslcrl", "PGSSLCRL"),
+    ("sslcrldir", "PGSSLCRLDIR"),
+    ("requiressl", "PGREQUIRESSL"),
+    ("gssencmode", "PGGSSENCMODE"),
+    ("ssl_min_protocol_version", "PGSSLMINPROTOCOLVERSION"),
 ];
 
 /// The settings that name files, with their usual places in the user's home directory.
@@ -50,6 +54,10 @@ const DEFAULTS: [(&str, &str); 6] = [
     ("tcp_user_timeout", "30000"),
 ];
 
+/// Those of the refused settings that demand nothing which a connection lacks.
+const MET: [(&str, &str); 3] =
+    [("gssencmode", "disable"), ("gssencmode", "prefer"), ("ssl_min_protocol_version", "TLSv1.2")];
+
 /// Where Linux distributions put the server's socket.
 const SOCKETS: &str = "/var/run/postgresql";
 
@@ -66,7 +74,7 @@ impl Settings {
         for (key, name) in VARIABLES.into_iter().chain([("user", "USER")]) {
             settings.supply(key, variable(name));
         }
-        for (key, file) in FILES {
+        for (key, file) in FILES.into_iter().chain([("sslcrl", ".postgresql/root.crl")]) {
             settings.supply(
                 key,
                 variable("HOME")
@@ -74,6 +82,7 @@ impl Settings {
                     .filter(|it| Path::new(it).exists()),
             );
         }
+        settings.0.retain(|key, value| !MET.contains(&(key, value)));
         for (key, value) in DEFAULTS {
             settings.supply(key, Some(value.to_owned()));
         }
@@ -121,6 +130,8 @@ impl Settings {
             query.rsplit('&').filter(|it| !it.is_empty()).map(|it| it.split_once('=')).collect();
         let mut settings = Self::default();
         for (key, value) in options?.into_iter().chain(parts) {
+            // The driver skips blanks, and would take an `sslmode` that is not found here.
+            key.bytes().all(|it| it.is_ascii_lowercase() || it == b'_').then_some(())?;
             settings.supply(key, Some(percent_decode_str(value).decode_utf8().ok()?.into_owned()));
         }
         Some(settings)
@@ -198,7 +209,12 @@ mod tests {
             (config.get_user(), config.get_ports(), config.get_password()),
             (Some("a@b"), &[6][..], Some(&b"it's:\\"[..]))
         );
-        for url in ["db/d", "postgres://a:se/cret@db/d", "postgres://db?ssl"] {
+        for url in [
+            "db/d",
+            "postgres://a:se/cret@db/d",
+            "postgres://db?ssl",
+            "postgres://db? sslmode=require",
+        ] {
             assert!(Settings::new(url, |_| None).is_err(), "{url}");
         }
     }

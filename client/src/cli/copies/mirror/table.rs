@@ -4,6 +4,7 @@ use conclave_client_lib::text::escaped;
 use conclave_config::ExitCode;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::kv::call::{Entry, Revision};
+use conclave_crypto::envelope::MARK;
 use conclave_crypto::{Digest, digest};
 use conclave_records::jsonb;
 use std::fmt;
@@ -108,6 +109,25 @@ impl<'a> Table<'a> {
 
     pub(super) fn is_decrypted(&self) -> bool {
         self.stored.is_some_and(|(_, is_decrypted)| is_decrypted)
+    }
+
+    /// What would make a sum over the table smaller than its reader expects.
+    pub(super) async fn remarks(&self) -> Result<Vec<String>, Error> {
+        let counts = format!(
+            "SELECT count(*), count(*) FILTER (WHERE position($1::bytea IN value_bytes) = 1), count(*) FILTER (WHERE value_text LIKE '{{%') FROM {}",
+            self.rows
+        );
+        let counts = self.database.query_one(&counts, &[&&MARK[..]]).await?;
+        let (all, sealed, odd): (i64, i64, i64) =
+            (counts.try_get(0)?, counts.try_get(1)?, counts.try_get(2)?);
+        let remarks = [
+            (all == 0).then(|| "no key has this prefix".to_owned()),
+            (sealed > 0).then(|| format!("{}: {sealed}", self.source.sealed_values())),
+            (odd > 0).then(|| {
+                format!("objects that are in value_text, since jsonb cannot hold them: {odd}")
+            }),
+        ];
+        Ok(remarks.into_iter().flatten().collect())
     }
 
     /// Begins a transaction. The first one makes the tables, so that nobody sees them before they show a revision.
@@ -229,7 +249,11 @@ impl<'a> Table<'a> {
         let refused = |why: &str| {
             Error::refused(format!("the table {name}{why}; choose another one with --table"))
         };
-        let foreign = |suffix| refused(&format!("{suffix} was not made by a mirror"));
+        let foreign = |suffix| {
+            refused(&format!(
+                "{suffix} was not made by a mirror, or was restored without its companion"
+            ))
+        };
         let found = "SELECT to_regclass($1) IS NOT NULL, to_regclass($2) IS NOT NULL,
             EXISTS (SELECT FROM pg_attribute WHERE attrelid = to_regclass($2) AND attname = 'conclave_table')";
         let found = database.query_one(found, &[rows, state]).await?;
@@ -274,7 +298,10 @@ impl<'a> Table<'a> {
     fn contended(&self) -> Error {
         Error::Outage(Failure::new(
             ExitCode::Refused,
-            format!("another mirror writes the table {}", self.name),
+            format!(
+                "another mirror writes the table {}, or somebody has just replaced it",
+                self.name
+            ),
         ))
     }
 }
