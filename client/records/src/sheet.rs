@@ -2,8 +2,10 @@
 
 use conclave_client_lib::text::to_base64;
 use conclave_consensus::clients::json_fields::{self, Lists};
+use conclave_consensus::execution::kv::call::Entry;
 use serde_json::value::RawValue;
 use std::collections::HashMap;
+use std::convert::identity;
 use std::fs::File;
 use std::io::{self, Seek as _, Write};
 use std::iter::repeat_n;
@@ -19,6 +21,9 @@ const NAME_BYTES_MAX: usize = 256;
 
 /// The column of whole values.
 const VALUE: &str = "value";
+
+/// The column that marks decrypted rows.
+const DECRYPTED: &str = "$decrypted";
 
 /// The columns of the values so far, in the order of their first appearance.
 #[derive(Debug, Default)]
@@ -48,26 +53,31 @@ impl Columns {
 
     /// The cells of a value, up to the last column in which it has one.
     pub fn cells(&mut self, value: &[u8]) -> Vec<String> {
+        self.place(value, identity).into_iter().map(Option::unwrap_or_default).collect()
+    }
+
+    /// `string` makes the cell of a field that is a string.
+    fn place(&mut self, value: &[u8], string: fn(String) -> String) -> Vec<Option<String>> {
         let object =
             serde_json::from_slice::<&RawValue>(value).ok().filter(|it| it.get().starts_with('{'));
         let (mut cells, mut fits) = (Vec::new(), object.is_some());
         if let Some(object) = object {
             json_fields::visit(object, Lists::Whole, &mut |path, field| {
-                let is_taken = ["", "key", VALUE, "version", "revision"].contains(&path);
+                let is_taken = ["", "key", VALUE, DECRYPTED, "version", "revision"].contains(&path);
                 let name = if is_taken { &format!("{VALUE}.{path}") } else { path };
                 let has_column = self.places.contains_key(name)
                     || (self.names.len() < COLUMNS_MAX && name.len() <= NAME_BYTES_MAX);
                 // An object without fields is visited whole.
                 fits &= has_column
                     && !std::ptr::eq(field, object)
-                    && self.set(&mut cells, name, field_text(field));
+                    && self.set(&mut cells, name, field_text(field, string));
             });
             self.irregular += u64::from(!fits && object.get().contains(':'));
         }
         if !fits {
-            self.set(&mut cells, VALUE, text(value));
+            self.set(&mut cells, VALUE, string(text(value)));
         }
-        cells.into_iter().map(Option::unwrap_or_default).collect()
+        cells
     }
 
     /// Returns false if the cell was set before. The later text counts, as it does for most parsers.
@@ -93,17 +103,18 @@ impl Sheet {
         }
     }
 
-    /// Appends a row.
-    pub fn push(
-        &mut self,
-        key: &[u8],
-        value: &[u8],
-        version: u64,
-        revision: u64,
-    ) -> io::Result<()> {
-        let cells = [version.to_string(), revision.to_string(), text(key)]
-            .into_iter()
-            .chain(self.columns.cells(value));
+    /// Appends the row of an entry, with this in place of its value.
+    pub fn push(&mut self, entry: &Entry, value: &[u8], is_decrypted: bool) -> io::Result<()> {
+        let mut fields = self.columns.place(value, kept_as_text);
+        if is_decrypted {
+            self.columns.set(&mut fields, DECRYPTED, "true".to_owned());
+        }
+        let first = [
+            entry.version.to_string(),
+            entry.mod_revision.to_string(),
+            kept_as_text(text(&entry.key)),
+        ];
+        let cells = first.into_iter().chain(fields.into_iter().map(Option::unwrap_or_default));
         let fitted = cells.map(|cell| {
             let mut cell = inert(&cell);
             if let Some(end) = (CELL_BYTES_MAX..cell.len()).find(|at| cell.is_char_boundary(*at)) {
@@ -151,13 +162,34 @@ pub fn text(bytes: &[u8]) -> String {
     str::from_utf8(bytes).map_or_else(|_| format!("base64:{}", to_base64(bytes)), str::to_owned)
 }
 
-fn field_text(field: &RawValue) -> String {
+/// Whether a record of an import is a whole row or line that an export has decrypted.
+#[must_use]
+pub fn was_decrypted(value: &[u8]) -> bool {
+    let may_be =
+        str::from_utf8(value).is_ok_and(|it| it.contains(DECRYPTED) || it.contains("\"readable\""));
+    may_be
+        && serde_json::from_slice::<serde_json::Value>(value).is_ok_and(|row| {
+            row[DECRYPTED].as_str().is_some_and(|it| !it.is_empty())
+                || (row["sealed"] == true && row["readable"] == true)
+        })
+}
+
+/// Marks a string that a spreadsheet would change by reading it as a number, such as a postcode. Other strings of digits can be
+/// summed, since `import` makes such strings of a sheet's numbers.
+fn kept_as_text(string: String) -> String {
+    let changes = matches!(string.as_bytes(), [b'+', ..] | [b'0', b'0'..=b'9', ..])
+        || string.contains(['e', 'E'])
+        || (string.len() > 15 && !string.contains('.'));
+    if changes && string.parse::<f64>().is_ok() { format!("'{string}") } else { string }
+}
+
+fn field_text(field: &RawValue, string: fn(String) -> String) -> String {
     let json = field.get();
     let text = json
         .starts_with(['"', 'n'])
         .then(|| serde_json::from_str::<Option<String>>(json).ok())
         .flatten();
-    text.map_or_else(|| json.to_owned(), Option::unwrap_or_default)
+    text.map_or_else(|| json.to_owned(), |it| string(it.unwrap_or_default()))
 }
 
 /// A cell that no spreadsheet takes for a formula. One that expects another separator ignores the quotes, and begins a cell after
@@ -205,6 +237,17 @@ mod tests {
         ] {
             assert_eq!(inert(cell), expected);
         }
+    }
+
+    #[test]
+    fn an_id_of_digits_keeps_them_all() {
+        for id in ["00123", "+4930123", "12E3", "12345678901234567890"] {
+            assert_eq!(inert(&kept_as_text(id.to_owned())), format!("'{id}"));
+        }
+        assert_eq!(
+            ["0.50", "-7", "Eve"].map(|it| kept_as_text(it.to_owned())),
+            ["0.50", "-7", "Eve"]
+        );
     }
 
     #[test]

@@ -21,7 +21,7 @@ pub enum Lists {
 }
 
 /// Visits the innermost fields in their order, each with its path, such as `offer.price`. JSON without fields is visited whole,
-/// with an empty path.
+/// with an empty path. A dot in a name is escaped, so that no field passes for a nested one.
 pub fn visit<'a>(json: &'a RawValue, lists: Lists, on_field: &mut dyn FnMut(&str, &'a RawValue)) {
     descend(json, "", 0, lists, on_field);
 }
@@ -46,6 +46,11 @@ fn descend<'a>(
         on_field(path, json);
     }
     for (name, field) in inner {
+        let name = if name.contains(['.', '\\']) {
+            name.replace('\\', r"\\").replace('.', r"\.")
+        } else {
+            name
+        };
         let path = if depth == 0 { name } else { format!("{path}.{name}") };
         descend(field, &path, depth + 1, lists, on_field);
     }
@@ -79,10 +84,11 @@ mod tests {
 
     #[test]
     fn fields_keep_their_order_their_digits_and_their_repetitions() {
-        let json = serde_json::from_str(r#" {"b":1.10,"a":{"c":[1,{}]},"b":2}"#).unwrap();
-        for (lists, expected) in
-            [(Lists::Whole, "b=1.10 a.c=[1,{}] b=2"), (Lists::Split, "b=1.10 a.c.0=1 a.c.1={} b=2")]
-        {
+        let json = serde_json::from_str(r#" {"b":1.10,"a":{"c":[1,{}]},"b":2,"a.c":3}"#).unwrap();
+        for (lists, expected) in [
+            (Lists::Whole, r"b=1.10 a.c=[1,{}] b=2 a\.c=3"),
+            (Lists::Split, r"b=1.10 a.c.0=1 a.c.1={} b=2 a\.c=3"),
+        ] {
             let mut fields = Vec::new();
             visit(json, lists, &mut |path, field| fields.push(format!("{path}={field}")));
             assert_eq!(fields.join(" "), expected);

@@ -58,5 +58,7 @@ fn only_an_export_that_asks_for_it_is_decrypted_and_import_does_not_publish_it()
         }
         assert_eq!(sh(&cluster, &format!("stat -c %a all.{layout}")).stdout, "600\n");
     }
-    sh(&cluster, "client 1 import all.jsonl").exits(3).says(&["was sealed"]);
+    for file in ["all.jsonl", "all.jsonl --key key", "all.csv --key key"] {
+        sh(&cluster, &format!("client 1 import {file}")).exits(3).says(&["was sealed"]);
+    }
 }

@@ -51,6 +51,7 @@ impl Spool {
         } else {
             Rows::Lines(BufWriter::new(file))
         };
+        source.check_keys().await?;
         let mut pages = source.pages(revision);
         let first = pages.next().await?.expect("even an empty range has a page");
         // The list tells sealed values from those that only look so, and has to be newer than they are.
@@ -76,12 +77,7 @@ impl Spool {
 
     /// What the reader of the export should know.
     pub(crate) fn remarks(&self, source: &Source) -> Vec<String> {
-        let why = if source.decrypts {
-            "this home cannot decrypt them"
-        } else {
-            "--decrypt was not given"
-        };
-        let mut counted = vec![(format!("values that stay sealed, since {why}"), self.sealed)];
+        let mut counted = vec![(source.sealed_values(), self.sealed)];
         if let Rows::Csv(sheet) = &self.rows {
             counted.extend([
                 (format!("cells that are cut after {CELL_BYTES_MAX} bytes"), sheet.cut),
@@ -117,10 +113,9 @@ impl Spool {
             // Its fields would become columns, and its numbers part of sums.
             Rows::Csv(_) if is_progress(&entry.key, &entry.value) => return Ok(()),
             Rows::Csv(sheet) => sheet.push(
-                &entry.key,
+                entry,
                 sealed_values::visible(&entry.value, protection),
-                entry.version,
-                entry.mod_revision.0,
+                protection == Protection::Readable,
             )?,
             Rows::Lines(lines) => {
                 let mut line = sealed_values::fields(protection);

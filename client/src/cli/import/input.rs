@@ -5,6 +5,7 @@ use conclave_client_lib::sealing::Seals;
 use conclave_config::ExitCode;
 use conclave_consensus::clients::sealing::Withheld;
 use conclave_consensus::common::membership::Limits;
+use conclave_records::sheet::was_decrypted;
 use conclave_records::{
     KeySource, Layout, Options, ParsedRecord, Record, RecordError, Records, Repeats, Syntax,
     open_with,
@@ -278,9 +279,12 @@ fn admit(
     }
     found.prefix(prefix);
     let is_sealed = seals.over(&found.record.key).is_some();
-    if found.is_data && found.is_sealed && !is_sealed {
+    if found.is_data
+        && !is_sealed
+        && (found.is_sealed || (!found.is_entry && was_decrypted(&found.record.value)))
+    {
         let reason = "this value was sealed, and every organization could read it under its key here; seal the prefix first, or remove \
-            the field \"sealed\"";
+            the field \"sealed\" or the column $decrypted";
         return Err(RecordError::new(found.record.line, reason));
     }
     let with_slash = [prefix, b"/"].concat();
