@@ -207,6 +207,9 @@ fn an_auditor_checks_a_document_a_refusal_and_wrong_files() {
     give("genesis", "net/genesis.toml");
     give("receipt", "invoice-7.json");
     assert!(give("document", "<img src=x>.pdf").contains("nothing about your document"));
+    assert!(
+        page.after("give('document', 'empty.pdf', '')").contains("nothing about your document")
+    );
     assert!(give("document", "invoice-7.pdf").starts_with("If a member you trust"));
     browser
         .until_text("#record", r#"Its SHA-256 is the field "register.0.document" of the request"#);

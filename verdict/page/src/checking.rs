@@ -1,13 +1,16 @@
 //! Checks the auditor's files as `conclave receipt verify` and `conclave token verify` do.
 
+use conclave_config::date;
 use conclave_config::genesis::{self, fingerprint};
 use conclave_consensus::clients::lock::{Fence, VerifiedToken, claimed_in};
 use conclave_consensus::clients::receipt::{
     AnyReceipt, Demand, DemandError, Facts, RECEIPT_BYTES_MAX, ReceiptError, SignerCount,
 };
 use conclave_consensus::common::membership::Genesis;
+use conclave_consensus::common::types::Timestamp;
 use conclave_consensus::execution::kv::call::Revision;
 use conclave_verdict::{Place, Verdict, Verified, demand, fault_of_age, require_proofs, text_of};
+use data_encoding::HEXLOWER;
 use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
 use std::path::Path;
@@ -59,8 +62,10 @@ const OTHER_LEDGER: Cause = Cause(
     "the receipt and the genesis file are of different ledgers",
     "Ask a member for the genesis file of the receipt’s ledger.",
 );
-const NO_GENESIS: Cause =
-    Cause("the genesis file cannot be used", "Ask a member for the file genesis.toml.");
+const NO_GENESIS: Cause = Cause(
+    "the genesis file cannot be used",
+    "Check that each file is in its place. Any member can give you genesis.toml.",
+);
 const FINGERPRINT: Cause = Cause(
     "the genesis file has another fingerprint than the one you typed",
     "Check what you typed. If it is right, get the genesis file from the member who told you the fingerprint.",
@@ -76,7 +81,7 @@ const DEMAND: Cause = Cause(
     "Check your demands, or ask the sender for a newer receipt or one with more signers.",
 );
 const NO_TOKEN: Cause = Cause(
-    "the file is not a valid token of this lock",
+    "the file is not a token of this lock, or is a stale one",
     "Ask the holder of the lock for its token file.",
 );
 
@@ -150,7 +155,11 @@ fn prove(files: &Files, form: &Form, genesis: &Genesis) -> Result<Report, Failur
         fingerprint: None,
         is_compared,
         sections,
-        account,
+        account: format!(
+            "{account}checked at: {}\nSHA-256 of the file: {}\n",
+            date(Timestamp(form.now_ms)),
+            HEXLOWER.encode(&Sha256::digest(&files.receipt))
+        ),
         signers: signers::weighed(&verified, genesis, pin.as_slice()),
         limits: records::limits(verdict),
     })

@@ -2,6 +2,7 @@
 
 use conclave_consensus::clients::json_fields::{self, Lists};
 use data_encoding::{BASE64, HEXLOWER};
+use serde_json::value::{RawValue, to_raw_value};
 use sha2::{Digest as _, Sha256};
 
 use crate::report::{Line, Section, Span, quoted, spans};
@@ -23,13 +24,16 @@ impl<'a> Document<'a> {
 
     /// Notes where a value identifies the document. Only whole fields count, since a longer text may say "not" before the hash.
     pub(crate) fn seek(&mut self, value: &[u8], place: impl Fn() -> Line) {
-        if Sha256::digest(value)[..] == self.hash {
+        // A failed download leaves an empty file, and the entries of indexes are empty too.
+        if !value.is_empty() && Sha256::digest(value)[..] == self.hash {
             self.note(spans!["Its content is "], place());
         } else if value == self.hash
             || str::from_utf8(value).is_ok_and(|it| self.is_named(it.trim()))
         {
             self.note(spans!["Its SHA-256 is "], place());
-        } else if let Ok(json) = serde_json::from_slice(value) {
+        } else if let Ok(json) = serde_json::from_slice(value)
+            && has_one_reading(json)
+        {
             json_fields::visit(json, Lists::Split, &mut |path, field| {
                 if serde_json::from_str::<String>(field.get()).is_ok_and(|it| self.is_named(&it)) {
                     let start = if path.is_empty() {
@@ -53,7 +57,7 @@ impl<'a> Document<'a> {
                 quoted(self.name),
                 " is ",
                 Span::Strong("exactly the file"),
-                " that the ledger recorded."
+                " that is named here:"
             ]]
         } else {
             vec![
@@ -61,9 +65,9 @@ impl<'a> Document<'a> {
                     quoted(self.name),
                     " is ",
                     Span::Alarm("not confirmed"),
-                    ". Nothing that is proven to have taken effect names its SHA-256:"
+                    ". The file proves no value, write or successful call that clearly names its SHA-256. A sealed value counts only once it is disclosed."
                 ],
-                spans![HEXLOWER.encode(&self.hash)],
+                spans!["Its SHA-256 is ", HEXLOWER.encode(&self.hash)],
             ]
         };
         lines.extend(self.places);
@@ -86,6 +90,19 @@ impl<'a> Document<'a> {
     }
 }
 
+/// Whether no object repeats a name. Parsers disagree on which of the two fields counts.
+fn has_one_reading(json: &RawValue) -> bool {
+    let count = |json: &RawValue| {
+        let mut fields = 0;
+        json_fields::visit(json, Lists::Split, &mut |_, _| fields += 1);
+        fields
+    };
+    json.get()
+        .parse::<serde_json::Value>()
+        .and_then(|it| to_raw_value(&it))
+        .is_ok_and(|parsed| count(&parsed) == count(json))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -97,6 +114,7 @@ mod tests {
             ("a deed", true),
             ("#\n", true),
             (r#"{"a":[{"b":"sha256:#"}]}"#, true),
+            (r##"{"a":"#","a":"other"}"##, false),
             ("not #", false),
             (r##"{"#":"#0"}"##, false),
         ] {

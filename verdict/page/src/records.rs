@@ -11,6 +11,7 @@ use conclave_consensus::execution::kv::{KeyChange, changes};
 use conclave_crypto::envelope::Envelope;
 use conclave_verdict::{Place, Verdict, Verified};
 use serde_json::value::RawValue;
+use std::collections::BTreeMap;
 
 use crate::document::Document;
 use crate::report::{Line, Section, Span, cut, literal, name, quoted, spans, visible};
@@ -126,7 +127,8 @@ impl Draft<'_> {
                 );
             }
         }
-        for (key, change) in &changes {
+        // A value that the same request replaced was never in the ledger.
+        for (key, change) in &BTreeMap::from_iter(changes) {
             if let KeyChange::Put { value, .. } = change {
                 self.seek(value, || spans!["the value written to ", quoted(key)]);
             }
@@ -148,8 +150,8 @@ impl Draft<'_> {
                 shown(call.json.as_bytes()),
             ],
         );
-        // Anybody can ask about any document.
-        if call.kind == Kind::Call {
+        // Anybody can name any document in a query, or in a call that fails.
+        if self.verdict == Verdict::Executed {
             self.seek(call.json.as_bytes(), || spans!["the request"]);
         }
         if let Outcome::Executed(result) = &facts.receipt.outcome
@@ -251,7 +253,7 @@ impl Draft<'_> {
     }
 
     fn seek(&mut self, value: &[u8], place: impl Fn() -> Line) {
-        if let Some(document) = self.document.as_mut().filter(|_| !self.verdict.is_in_vain()) {
+        if let Some(document) = &mut self.document {
             document.seek(value, place);
         }
     }
