@@ -52,6 +52,9 @@ PROGRAMS ?=
 IMAGE ?= localhost/conclave
 ENGINE ?=
 
+# The kubectl context of a test cluster for `make test-containers`, which otherwise starts one. It counts only on the command line.
+CONTEXT =
+
 .PHONY: help build build-all production test check test-long advisories test-containers conformance demo screenshots verify-page docs bench compare protocols slow-links fuzz sim models siege dist image tools
 
 ## help: this list
@@ -95,9 +98,9 @@ advisories:
 	.ci/tools advisories
 	.ci/tools cargo deny --locked --features conclave-node/jemalloc check advisories
 
-## test-containers: the image, the Compose file under podman, and the chart against a kube-apiserver
+## test-containers: the image, the Compose file under podman, and the chart on a kubelet
 test-containers: $(if $(PROGRAMS),,build)
-	exec tests/containers/run "$(or $(PROGRAMS),$(BIN))" $(SUITES)
+	CONTEXT="$(CONTEXT)" IMAGE="$(IMAGE)" exec tests/containers/run "$(or $(PROGRAMS),$(BIN))" $(SUITES)
 
 ## conformance: etcd's clients and test suites, Kubernetes, Patroni and schemathesis against the gateway
 conformance: $(if $(PROGRAMS),,build-all)

@@ -23,6 +23,16 @@ eventually() {
     "$@" || fail "waited in vain for $*"
 }
 
+PAGE=$PWD/docs/operate/containers.md
+
+# as_printed TEXT [SED]: runs the page's block of commands that has this text, in this shell. Each command has to succeed.
+as_printed() {
+    local block
+    block=$(awk -v RS='```' -v wanted="$1" 'sub(/^sh\n/, "") && index($0, wanted) { print; exit }' "$PAGE" | sed "${2:-}")
+    [ -n "$block" ] || fail "the page has no commands with: $1"
+    eval "$block" >/dev/null
+}
+
 # A loopback address that nothing else uses, so that the usual ports are free.
 new_host() { echo "127.253.$((RANDOM % 256)).$((RANDOM % 254 + 1))"; }
 
