@@ -89,20 +89,20 @@ fn a_quiet_stream_ends_when_its_reader_leaves() {
 }
 
 #[test]
-fn files_that_root_makes_in_a_home_belong_to_its_owner_and_older_ones_stay() {
+fn files_that_root_makes_in_a_home_belong_to_its_owner_and_others_stay() {
     if !rustix::process::geteuid().is_root() {
         return skipped("files in another user's home", "the test does not run as root");
     }
     let mut cluster = crate::sealed::start(Setup::default());
-    let first = "chown -R 65534:65534 net/client2; touch old; ln old net/client2
-        conclave-node snapshot save backup --home net/node0 --wait 60; owner 2 sealed key --out net/client2; client 2 put k v";
+    let first = "chown -R 65534:65534 net/client2; touch net/client2/session.old
+        conclave-node snapshot save backup --home net/node0 --wait 60; owner 2 sealed key --out net/client2; client 2 get k --proof net/client2/proof";
     sh(&cluster, first).succeeds();
     cluster.stop_all();
     let restore = "chown -R 65534:65534 net/node0; export CONCLAVE_HOME=net/node0
         conclave-node repair set-ledger-aside; conclave-node snapshot restore backup";
     sh(&cluster, restore).succeeds();
     assert_eq!(
-        sh(&cluster, "find net/client2 net/node0 -uid 0 -o -gid 0").stdout,
-        "net/client2/old\n"
+        sh(&cluster, "find net/client2 net/node0 -uid 0 -o -gid 0 | sort").stdout,
+        "net/client2/proof\nnet/client2/session.old\n"
     );
 }

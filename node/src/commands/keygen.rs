@@ -2,6 +2,8 @@
 
 use super::CommandError;
 use conclave_config::client_key;
+use conclave_config::files::directory_of;
+use conclave_config::home::ownership::KeepOwner;
 use conclave_config::program::command_line::on_disk;
 use conclave_crypto::{PublicKey, SecretKey};
 use std::io::Write as _;
@@ -27,6 +29,7 @@ pub struct ShowKeyArgs {
 /// # Errors
 /// When the file exists or cannot be written.
 pub fn run(args: KeygenArgs) -> Result<(), CommandError> {
+    let _owner = KeepOwner::of(directory_of(&args.out));
     let key = SecretKey::generate();
     key.write_pem(&args.out)?;
     print(key.public())
