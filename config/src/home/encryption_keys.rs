@@ -12,9 +12,11 @@ use conclave_crypto::envelope::Secret;
 use conclave_crypto::{Digest, SecretKey};
 use std::collections::BTreeMap;
 use std::fs;
+use std::io::IsTerminal as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 /// The name of each file, before its number.
 pub const FILE_PREFIX: &str = "encryption-key.";
@@ -22,6 +24,9 @@ pub const FILE_PREFIX: &str = "encryption-key.";
 /// Why a key in an agent is of no use here.
 pub const IN_AGENT: &str =
     "this key is in ssh-agent, from which no encryption key can be derived; use the key's own file";
+
+/// The pause before a file with a [fault](EncryptionKeys::fault) is read again.
+const RETRY: Duration = Duration::from_secs(5);
 
 /// The encryption keys of a home. Each file is read once, so that its passphrase is asked for once.
 #[derive(Debug)]
@@ -38,6 +43,7 @@ struct KeyFile {
     path: PathBuf,
     /// Its inode, and when its content, owner or permissions last changed.
     stamp: Option<(u64, i64, i64)>,
+    listed: Instant,
     content: Option<Result<Arc<EncryptionKey>, String>>,
 }
 
@@ -57,7 +63,10 @@ impl EncryptionKeys {
                 entry.file_name().to_str()?.strip_prefix(FILE_PREFIX)?.parse().ok()?;
             let about = fs::metadata(entry.path()).ok();
             let stamp = about.map(|it| (it.ino(), it.ctime(), it.ctime_nsec()));
-            Some((number, KeyFile { path: entry.path(), stamp, content: None }))
+            Some((
+                number,
+                KeyFile { path: entry.path(), stamp, listed: Instant::now(), content: None },
+            ))
         }));
         let is_same = |(number, new): (&u32, &KeyFile)| {
             self.files.get(number).is_some_and(|old| old.path == new.path && old.stamp == new.stamp)
@@ -77,7 +86,13 @@ impl EncryptionKeys {
 
     /// Why one of the files cannot be used, if so. This may ask for a passphrase.
     pub fn fault(&mut self) -> Option<String> {
-        self.files.values_mut().find_map(|file| file.key().err())
+        let (why, file) =
+            self.files.values_mut().find_map(|file| Some((file.key().err()?, file)))?;
+        // The cause may lie outside the file, as with a wrong passphrase. But nobody wants to be asked for one again and again.
+        if file.listed.elapsed() >= RETRY && !std::io::stdin().is_terminal() {
+            file.stamp = None;
+        }
+        Some(why)
     }
 
     /// The private key that a generation of this cluster lists as a former one, if the home has it or can derive it. This may ask

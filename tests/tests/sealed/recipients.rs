@@ -182,3 +182,24 @@ fn a_restore_readmits_no_recipient_unnoticed() {
     put().succeeds();
     assert_eq!([0, 1].map(|it| deals(&cluster, it)), ["two", "(sealed)"]);
 }
+
+#[test]
+fn a_gateway_that_cannot_read_its_key_serves_no_envelope_as_a_value() {
+    let cluster = super::start(Setup::default());
+    super::sh(&cluster, "client 0 put deals/7 410; cd net/client1; mv encryption-key.1 kept; echo damaged >encryption-key.1").succeeds();
+    let (_gateway, address) = super::gateway(&cluster, 1);
+    let read = || {
+        super::sh(
+            &cluster,
+            &format!(
+                r#"curl -s --noproxy '*' -d '{{"key":"ZGVhbHMvNw=="}}' {address}/v3/kv/range"#
+            ),
+        )
+        .stdout
+    };
+    assert!(read().contains("encryption-key.1"));
+    super::sh(&cluster, "cd net/client1; mv kept encryption-key.1").succeeds();
+    conclave_tests::wait::until("the value", || {
+        read().contains("NDEw").then_some(()).ok_or_else(read)
+    });
+}

@@ -6,8 +6,10 @@ use conclave_client_lib::lease::{self, Lease};
 use conclave_client_lib::watch::{WatchControl, WatchStream};
 use conclave_consensus::clients::client::watch::{Update, WatchId, WatchOptions};
 use conclave_consensus::clients::frames::read_wire::Consistency;
+use conclave_consensus::execution::kv::HasEntries as _;
 use conclave_consensus::execution::kv::call::{Call, LeaseId, Reply, Revision};
 use conclave_consensus::execution::sessions::RequestPosition;
+use conclave_crypto::envelope::is_marked;
 use conclave_etcd::{Cluster, ClusterError, MayHold, Pending, RenewedLease, TimeToLive, Watches};
 use parking_lot::Mutex;
 use std::convert::Infallible;
@@ -48,6 +50,16 @@ impl Backend {
             *self.fault.lock() = keys.or(calls).or(renewals);
             tokio::time::sleep(EXAMINATION_PAUSE).await;
         }
+    }
+
+    /// Fails a read that has envelopes while a key cannot be read. Callers that look at no probe would take them for values.
+    async fn decrypted(&self, mut called: Called) -> Result<Reply, ClusterError> {
+        let mut has_envelope = false;
+        called.response.for_each_entry(&mut |_, value| has_envelope |= is_marked(value));
+        if has_envelope && let Some(why) = self.calls.fault_of_keys().await {
+            return Err(ClusterError::Failed(why));
+        }
+        Ok(reply(called))
     }
 
     /// Warns if the ledger went back. If that happens while the gateway runs, both clients refuse all calls from then on.
@@ -95,12 +107,14 @@ impl Cluster for Backend {
     }
 
     fn read<'a>(&'a self, call: Call, may_hold: MayHold<'a>) -> Pending<'a, Reply> {
-        Box::pin(async move { Ok(reply(self.calls.query_within(&call, may_hold).await?)) })
+        Box::pin(
+            async move { self.decrypted(self.calls.query_within(&call, may_hold).await?).await },
+        )
     }
 
     fn read_stale<'a>(&'a self, call: Call, may_hold: MayHold<'a>) -> Pending<'a, Reply> {
         let client = self.calls.clone().with_consistency(Consistency::Stale);
-        Box::pin(async move { Ok(reply(client.query_within(&call, may_hold).await?)) })
+        Box::pin(async move { self.decrypted(client.query_within(&call, may_hold).await?).await })
     }
 
     fn barrier(&self) -> Pending<'_, Revision> {
