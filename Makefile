@@ -100,7 +100,7 @@ advisories:
 
 ## test-containers: the image, the Compose file under podman, and the chart on a kubelet
 test-containers: $(if $(PROGRAMS),,build)
-	CONTEXT="$(CONTEXT)" IMAGE="$(IMAGE)" exec tests/containers/run "$(or $(PROGRAMS),$(BIN))" $(SUITES)
+	exec tests/containers/run "$(or $(PROGRAMS),$(BIN))" $(if $(CONTEXT),--on "$(CONTEXT)" "$(IMAGE)") $(SUITES)
 
 ## conformance: etcd's clients and test suites, Kubernetes, Patroni and schemathesis against the gateway
 conformance: $(if $(PROGRAMS),,build-all)

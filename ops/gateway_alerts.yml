@@ -17,7 +17,7 @@ groups:
       - alert: ConclaveGatewayMissing
         # Its Pods get new names, so the chart's PodMonitor names their release.
         expr: >-
-          group by (namespace, app_kubernetes_io_instance) (last_over_time(up{job="conclave-gateway"}[1d]))
+          group by (namespace, app_kubernetes_io_instance) (last_over_time(up{job="conclave-gateway", app_kubernetes_io_instance!=""}[1d]))
           unless on (namespace, app_kubernetes_io_instance) up{job="conclave-gateway"}
         for: 5m
         labels: { severity: critical }

@@ -29,6 +29,7 @@ tests:
   - interval: 1m
     input_series:
       - { series: 'up{job="conclave-gateway", pod="a", app_kubernetes_io_instance="gone"}', values: '1 1 stale' }
+      - { series: 'up{job="conclave-gateway", pod="of-an-earlier-chart"}', values: '1 1 stale' }
       - { series: 'up{job="conclave-gateway", pod="b", app_kubernetes_io_instance="rolled"}', values: '1 1 stale' }
       - { series: 'up{job="conclave-gateway", pod="c", app_kubernetes_io_instance="rolled"}', values: '_ 1x10' }
     promql_expr_test:

@@ -33,9 +33,9 @@ storage:
   size: 20Gi
   className: ""
 
-# With a limit on memory, the caches take at most half of it. docs/operate/sizing.md says what else a replica may need.
+# Unless you name any memory, a replica requests 2Gi. Its caches take at most half of a limit; docs/operate/sizing.md has the rest.
 resources:
-  requests: { cpu: "1", memory: 2Gi }
+  requests: { cpu: "1" }
 nodeSelector: {}
 tolerations: []
 affinity: {}
@@ -81,10 +81,9 @@ gateway:
   listenHost: 0.0.0.0
   # Further options of `conclave gateway`, such as --allowed-name=shop.
   options: []
-  # A response may have an eighth of the limit.
+  # Unless you name any memory, a gateway gets 512Mi as request and limit. Its unsent responses may take an eighth of a limit.
   resources:
-    requests: { cpu: 100m, memory: 512Mi }
-    limits: { memory: 512Mi }
+    requests: { cpu: 100m }
   affinity: {}
   extraEnv: []
   extraVolumes: []

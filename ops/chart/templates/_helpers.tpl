@@ -28,6 +28,15 @@ annotations: {{ merge dict (index $more 1 | default dict) ($root.Values.commonAn
 {{- end }}
 {{- end }}
 
+{{/* Resources, with this request or limit on memory if they have neither. A default in values.yaml could contradict the other one. */}}
+{{- define "conclave.resources" -}}
+{{- $given := index . 0 | default dict | deepCopy }}
+{{- if not (or ($given.requests).memory ($given.limits).memory) }}
+{{- $given = merge $given (dict (index . 1) (dict "memory" (index . 2))) }}
+{{- end }}
+{{- toJson $given }}
+{{- end }}
+
 {{- define "conclave.pod" -}}
 automountServiceAccountToken: false
 enableServiceLinks: false
@@ -68,7 +77,7 @@ securityContext:
 
 {{- define "conclave.replicaContainer" -}}
 {{ include "conclave.container" . }}
-resources: {{ toJson .Values.resources }}
+resources: {{ include "conclave.resources" (list .Values.resources "requests" "2Gi") }}
 env:
   - { name: CONCLAVE_HOME, value: /var/lib/conclave }
   - { name: CONCLAVE_SOURCE, value: /etc/conclave }

@@ -17,7 +17,7 @@ spec:
   minAvailable: {{ sub $replicas 1 }}
   selector:
     matchLabels: { app.kubernetes.io/name: conclave }
-  {{- end }}
     # A Pod in maintenance is ready, but runs no replica.
     matchExpressions: [{ key: conclave/maintenance, operator: DoesNotExist }]
+  {{- end }}
 {{- end }}

@@ -53,7 +53,7 @@ spec:
             - { name: CONCLAVE_HOME, value: /etc/conclave }
             - { name: CONCLAVE_PASSPHRASE_FILE, value: /etc/conclave/passphrase }
             {{- include "conclave.items" .Values.gateway.extraEnv | indent 12 }}
-          resources: {{ toJson .Values.gateway.resources }}
+          resources: {{ include "conclave.resources" (list .Values.gateway.resources "limits" "512Mi") }}
           ports:
             - { name: etcd, containerPort: 2379 }
             - { name: http, containerPort: 2381 }
