@@ -104,7 +104,7 @@ fn a_view_change_or_new_view_with_any_inconsistent_part_is_refused() {
     let rejects = &network.node(2).rejects;
     let refused = |what: &str| rejects.get(&format!("decode: against the protocol: {what}"));
     assert_eq!(refused("VIEW-CHANGE is not correct"), Some(&4), "{rejects:?}");
-    assert_eq!(refused("V of NEW-VIEW is no quorum in id order"), Some(&2), "{rejects:?}");
+    assert_eq!(refused("V of NEW-VIEW is not a quorum in id order"), Some(&2), "{rejects:?}");
     assert_eq!(refused("O of NEW-VIEW is not of its view, in order"), Some(&2), "{rejects:?}");
 }
 

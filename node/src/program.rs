@@ -253,7 +253,7 @@ fn start(args: StartArgs) -> Result<(), CommandError> {
 fn warn_of_settings(config: &NodeConfig) {
     for name in std::env::vars_os().filter_map(|(name, _)| name.into_string().ok()) {
         if let Some(meant) = NodeConfig::meant_variable(&name) {
-            tracing::warn!("{name} is no setting and is ignored; did you mean {meant}?");
+            tracing::warn!("{name} is not a setting, and is ignored; did you mean {meant}?");
         }
     }
     // A word that is no level counts as the name of a module, and then nothing is logged, this warning included.

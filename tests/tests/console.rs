@@ -101,7 +101,7 @@ fn the_verdict_follows_a_cluster_until_it_is_down() {
     cluster.nodes[primary].kill();
     cluster.conclave(0, &["--timeout", "60s", "put", "k", "v"]).succeeds();
     browser.until_text("h1", "The ledger is writing: 3 of 4 vote");
-    browser.until_text(".verdict p", "has not answered for");
+    browser.until_text(".verdict p", "has not replied for");
     browser.until_text(".verdict p", "one more failure would pause all writes");
     assert_eq!(count(&browser, ".link.broken"), 3);
     browser.click(".switch button:last-child");
@@ -117,7 +117,7 @@ fn the_verdict_follows_a_cluster_until_it_is_down() {
     browser.inspect("advice");
     browser.press(ESCAPE);
     cluster.nodes.iter_mut().for_each(|node| node.kill());
-    browser.until_text("h1", "No replica answers");
+    browser.until_text("h1", "No replica replies");
     browser.inspect("down");
     drop(page);
     wait::until("the page to miss its server", || {
@@ -365,7 +365,7 @@ fn an_audience_breaks_the_cluster_of_a_demonstration_and_repairs_it() {
     press("flip-2", "Nordsee Customs: the check of its ledger named the damaged block");
     browser.until_text("h1", "4 of 4 vote");
     press("kill-2", "Nordsee Customs: its replica was killed");
-    browser.until_text(".verdict p", "Nordsee Customs has not answered");
+    browser.until_text(".verdict p", "Nordsee Customs has not replied");
     press("cut-1", "Meridian Freight: its network");
     browser.until_text("h1", "Stopped to stay safe");
     browser.until_text(".labels", "Cut off");

@@ -20,7 +20,7 @@ pub enum Blame {
     #[error("{0}")]
     Node(#[from] NodeError),
     /// More, fewer or other parts than were asked for.
-    #[error("an answer that does not fit the question")]
+    #[error("a reply that does not fit the request")]
     Answer,
 }
 

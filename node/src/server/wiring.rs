@@ -301,7 +301,7 @@ fn report_pruning(
     let Some(retention) = node.retention else { return Ok(()) };
     if retention.keep_ms < 3_600_000 {
         tracing::warn!(
-            "keep_hours is less than one hour: a client that repeats a request late may not get its answer, and a \
+            "keep_hours is less than one hour: a client that repeats a request late may not get its reply, and a \
              replica that was away for longer has to fetch the state"
         );
     }

@@ -103,7 +103,7 @@ fn holds_forged_request(
     let (_, _, digest): (View, Sequence, Digest) = parse(body)?;
     let [batch] = basis else { return innocent("a proposal names one batch") };
     let Ok(batch) = Batch::decode(batch, wire::FRAME_BYTES_MAX) else {
-        return innocent("what it rests on is no batch");
+        return innocent("what it rests on is not a batch");
     };
     if batch.digest() != digest {
         return innocent("the proposal names another batch");

@@ -311,7 +311,7 @@ impl<'a> Decoder<'a, Progress> {
         let ordered = value.changes.windows(2).all(|pair| pair[0].0 < pair[1].0);
         let members = value.changes.iter().all(|(id, _)| membership.contains(*id));
         if value.changes.len() != view_changes_needed(membership) || !ordered || !members {
-            return Err(Reject::Protocol("V of NEW-VIEW is no quorum in id order"));
+            return Err(Reject::Protocol("V of NEW-VIEW is not a quorum in id order"));
         }
         if value.proposals.len() as u64 > self.context.limits.window {
             return Err(Reject::Protocol("O of NEW-VIEW exceeds the window"));

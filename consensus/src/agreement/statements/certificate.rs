@@ -95,7 +95,7 @@ pub enum CertificateError {
     #[error("the certificate is about something else")]
     Subject,
     /// Not exactly a quorum of distinct members in id order.
-    #[error("the certificate's signers are no quorum of members in id order")]
+    #[error("the certificate's signers are not a quorum of members in id order")]
     Signers,
     /// A member's key is unusable.
     #[error("the key of member {0} is unusable")]

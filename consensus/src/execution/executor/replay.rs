@@ -192,7 +192,7 @@ impl<S: Storage, M: StateMachine> Replay<S, M> {
         let root = match done {
             Some(done) => done.state_root,
             None if self.executor.reader.faults().replicas_may_lie() => {
-                return Ok(Some("the certified block is no checkpoint".to_owned()));
+                return Ok(Some("the certified block is not a checkpoint".to_owned()));
             }
             // The replica installed a state that a peer served between two checkpoints.
             None => self.executor.write_trie_at_tip()?,

@@ -85,7 +85,7 @@ pub fn stored_block<S: Storage>(
         &body.ok_or_else(|| missing(Table::Bodies, "body is"))?,
         wire::FRAME_BYTES_MAX,
     )
-    .map_err(|error| damaged(Table::Bodies, &key, &format!("the body is no batch: {error}")))?;
+    .map_err(|error| damaged(Table::Bodies, &key, &format!("the body is not a batch: {error}")))?;
     let certificate = storage.get(Table::Commits, &key)?;
     Ok(StoredBlock {
         header: header(storage, height)?.ok_or_else(|| missing(Table::Blocks, "header is"))?,

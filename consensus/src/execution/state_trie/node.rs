@@ -220,7 +220,8 @@ impl Node {
             };
         };
         for leaf in leaves {
-            let table = replicated(leaf.table).ok_or(NodeError("a table that is no state"))?;
+            let table =
+                replicated(leaf.table).ok_or(NodeError("a table that is not part of the state"))?;
             if leaf.path != super::path(table, &leaf.key) {
                 return Err(NodeError("a leaf that is not at its path"));
             }

@@ -163,7 +163,7 @@ function lanesOf({ arrows, primary, kind }, { replicas, protocol: name }) {
   const { leader } = protocol(name);
   const lanes = replicas.map(({ id, short, letter, state }) => {
     const isAbsent = !arrows.some(arrow => arrow.from === id || arrow.to === id);
-    const away = state === "silent" ? "no answer" : "no messages";
+    const away = state === "silent" ? "no reply" : "no messages";
     return { id, short, letter, isAbsent, note: id === primary ? (kind === "change" ? `new ${leader}` : leader) : isAbsent ? away : "" };
   });
   const client = { id: null, short: "You", letter: "", isAbsent: false, note: "client" };

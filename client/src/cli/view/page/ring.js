@@ -60,7 +60,7 @@ function look(replica, { primary }) {
 function words(replica, picture) {
   const { leader } = protocol(picture.protocol);
   if (replica.state === "silent") {
-    return replica.since_ms ? `No answer for ${duration(picture.time_ms - replica.since_ms)}` : "No answer";
+    return replica.since_ms ? `No reply for ${duration(picture.time_ms - replica.since_ms)}` : "No reply";
   }
   if (replica.has_proof && !replica.lied) return "Evidence to explain";
   if (replica.accusers > 0 && !replica.lied) return "Accused of lying";

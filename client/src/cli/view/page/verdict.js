@@ -14,7 +14,7 @@ export function sentences(picture) {
   const votes = `${voting} of ${replicas.length} ${voting === 1 ? "votes" : "vote"}`;
   const needed = `, and ${quorum} ${quorum === 1 ? "is" : "are"} needed.`;
   if (replicas.every(replica => replica.state === "silent")) {
-    return [[h("em.alarm", "No replica answers"), " this console."], "Either the cluster is down, or this machine cannot reach it."];
+    return [[h("em.alarm", "No replica replies"), " to this console."], "Either the cluster is down, or this machine cannot reach it."];
   }
   const liars = replicas.filter(replica => replica.lied);
   if (takes_writes && liars.length > 0) {
@@ -46,9 +46,9 @@ export function openAdvice({ findings }) {
 /** A sentence for each thing that is wrong with replicas, the gravest first. */
 function troubles(picture) {
   const { leader } = protocol(picture.protocol);
-  const silence = ({ since_ms }) => (since_ms ? `has not answered for ${duration(picture.time_ms - since_ms)}` : "does not answer");
+  const silence = ({ since_ms }) => (since_ms ? `has not replied for ${duration(picture.time_ms - since_ms)}` : "does not reply");
   const kinds = [
-    { has: it => it.state === "silent", one: silence, many: "do not answer" },
+    { has: it => it.state === "silent", one: silence, many: "do not reply" },
     { has: it => it.state === "cut", one: () => "is cut off from the others", many: "are cut off" },
     { has: it => it.lied, one: () => "is proven to have lied", many: "are proven to have lied" },
     { has: it => it.has_proof && !it.lied, one: () => "has evidence to explain", many: "have evidence to explain" },

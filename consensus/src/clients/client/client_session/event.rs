@@ -125,7 +125,7 @@ pub enum Misbehaviour {
     #[error("a result without a Merkle path to its block")]
     Path,
     /// A result that is not an outcome.
-    #[error("a result that is no outcome")]
+    #[error("a result that is not an outcome")]
     Outcome,
     /// The end of an epoch that proves nothing.
     #[error("a false end of an epoch: {0}")]
