@@ -22,6 +22,9 @@ const RIGHT: &str = "\u{e014}";
 /// With this preference a replay waits at its end, so that a test sees all of it.
 const STILL: (&str, &str) = ("prefers-reduced-motion", "reduce");
 
+/// Shows the buttons that only the demonstration has.
+const AS_DEMO: &str = "document.body.classList.add('in-demo')";
+
 #[test]
 fn the_modules_pass_the_checks_of_typescript() {
     for page in [crowd::PAGE, "../verdict/page"] {
@@ -48,7 +51,8 @@ fn a_write_is_replayed_with_play_step_and_scrub_and_stays_text() {
     browser.prefer(&[STILL]);
     browser.open(&page.url());
     browser.until_text("h1", "The ledger is writing: 4 of 4 vote, and 3 are needed.");
-    browser.until_text(".replay", "Write something to watch it.");
+    browser.until_text(".replay", "No block was written");
+    assert!(!browser.text(".verdict").contains("Write something"));
     browser.inspect("idle");
 
     let value = format!("<img src=x onerror=alert(1)>\u{202e}{}", "W".repeat(100));
@@ -448,6 +452,7 @@ fn an_owner_approves_a_proposal_on_the_page_and_prefixes_stay_text() {
 
 /// Fills in and sends the form with the keyboard.
 fn write(browser: &Browser, key: &str, value: &str) {
+    browser.run(AS_DEMO);
     browser.click("#write");
     browser.press(&format!("{key}{TAB}{value}{ENTER}"));
 }

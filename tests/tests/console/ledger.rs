@@ -105,6 +105,8 @@ fn a_key_is_found_in_the_tree_and_each_version_has_its_block_and_receipt() {
     browser.until_text(".transaction[aria-current]", "put shipment/7");
     browser.inspect("ledger");
     browser.prefer(&[("prefers-color-scheme", "dark")]);
+    assert!(!browser.text(".result").contains("Change one letter"));
+    browser.run(super::AS_DEMO);
     browser.click(".result button");
     browser.until_text(".result", "This proves nothing.");
     browser.click(".earlier button");

@@ -298,7 +298,7 @@ pub(super) fn call_json(request: &SignedRequest, result: &[u8]) -> Option<Value>
 fn author_json(author: &Author, of_request: Mark) -> Value {
     let name = author.organization.as_ref().map(|(name, _)| name);
     let mark = weaker_mark(author, of_request).map(|mark| mark.to_string());
-    json!({"client": author.client.to_string(), "organization": name, "mark": mark, "proposal": author.proposal, "recovered": author.recovered})
+    json!({"client": author.client.to_string(), "client_name": author.name, "organization": name, "mark": mark, "proposal": author.proposal, "recovered": author.recovered})
 }
 
 fn suspects(browser: &Browser) -> Vec<String> {

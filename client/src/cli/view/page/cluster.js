@@ -17,7 +17,7 @@ function create() {
   const advice = h("button", { id: "advice", onclick: () => openAdvice(picture) }, "What to do");
   const proofs = h("button", { id: "proofs", onclick: () => openProofs(picture) }, "See the proof");
   let prefix = "";
-  const write = h("button.main", { id: "write", onclick: () => openForm(prefix, onWritten) }, "Write something");
+  const write = h("button.main.demo-only", { id: "write", onclick: () => openForm(prefix, onWritten) }, "Write something");
   // If the cluster does not tell, the form's own error does.
   call("put/prefix").then(reply => { [prefix, write.hidden] = [reply.prefix, reply.prefix === null]; }, () => null);
   const head = verdict(advice, proofs, write);

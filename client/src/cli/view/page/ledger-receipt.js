@@ -48,7 +48,7 @@ export function receiptCard() {
     newest(file.size > BYTES_MAX ? Promise.reject(new Error(tooLarge)) : call("ledger/check", file), checked => {
       const hadFocus = original && document.activeElement === document.body;
       if (checked.genuine) {
-        const alter = h("button.link.small", { onclick: async () => check(await altered(file), file) }, "Change one letter and watch it fail");
+        const alter = h("button.link.small.demo-only", { onclick: async () => check(await altered(file), file) }, "Change one letter and watch it fail");
         const whole = h("button.link.small.whole", { onclick: () => openAccount("All that it proves", checked.account) }, "Read it in full");
         say(checked.in_vain ? "refused" : "genuine", `${capital(checked.headline)}.`, file.name, h("p", contents(checked)), h(".row", alter, whole));
       } else {

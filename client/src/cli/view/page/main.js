@@ -77,6 +77,7 @@ listen("events", {
   picture: onPicture,
   board: board => {
     state.board = board;
+    document.body.classList.add("in-demo");
     showSoon();
   },
 }, isUp => { byId("offline").hidden = isUp; });

@@ -153,7 +153,7 @@ function heading(kind, shown, write, { leader, view }) {
 
 function absence(kind, write, { leader }) {
   if (write) return [`Your write is in block ${number(write.height)}, but the replicas have no notes of its messages.`, write.receipt && receiptButton(write)];
-  return kind === "block" ? "No block was written since this page was opened. Write something to watch it." : `The replicas remember no change of ${leader} in this epoch.`;
+  return kind === "block" ? "No block was written since this page was opened." : `The replicas remember no change of ${leader} in this epoch.`;
 }
 
 const receiptButton = ({ height, receipt }) =>
