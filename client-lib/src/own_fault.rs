@@ -20,9 +20,13 @@ impl Client {
         error.is_own().then(|| error.to_string())
     }
 
-    /// Why one of the home's encryption keys cannot be used, if so. Reads would return the envelopes of its values.
+    /// Why the home lacks an encryption key that it is meant to use, if so. Reads would return envelopes in place of values.
     #[doc(hidden)]
     pub async fn fault_of_keys(&self) -> Option<String> {
-        self.with_keys(EncryptionKeys::fault).await.ok()?
+        let unreadable = self.with_keys(EncryptionKeys::fault).await.ok()?;
+        let is_missing = self.sealed_for().is_some() && !self.seal_state().has_key();
+        let why = "--sealed-for needs an encryption key, and this home has none; its owner has to run `conclave sealed key \
+                   --out HOME`";
+        unreadable.or_else(|| is_missing.then(|| why.to_owned()))
     }
 }

@@ -89,8 +89,11 @@ impl Gateway {
 
     /// A linearizable read that gives up soon.
     pub(crate) async fn probe(&self) -> Result<Revision, ClusterError> {
-        let late =
-            |_| ClusterError::NoReply(format!("no quorum has replied within {PROBE_TIME:?}"));
+        let late = |_| {
+            ClusterError::NoReply(format!(
+                "no quorum has replied within {PROBE_TIME:?}, or no replica of own-replicas; see `conclave doctor`"
+            ))
+        };
         tokio::time::timeout(PROBE_TIME, self.cluster.barrier()).await.map_err(late)?
     }
 }

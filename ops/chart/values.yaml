@@ -73,7 +73,7 @@ gateway:
   enabled: false
   # Each gateway uses two of the sessions that its key may have open.
   replicas: 1
-  # The name of a Secret with the `key` of a client, and if it has them its `passphrase`, `own-replicas` and `encryption-key.N`.
+  # The name of a Secret with the `key` of a client, and if it has them its `passphrase`, `own-replicas`, `encryption-key.N` and `seals.json`.
   keySecret: ""
   # The name of a Secret with `tls.crt`, `tls.key`, and the `ca.crt` that signs the callers' certificates.
   tlsSecret: ""

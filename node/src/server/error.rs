@@ -76,7 +76,8 @@ fn advice(reason: &str) -> &'static str {
     if let Some(advice) = cause.remedy() {
         advice
     } else if cause == Cause::Damage {
-        "check the disk, and if it is the ledger that is damaged, move data/ledger away and leave data/journal in place"
+        "check the disk, and if it is the ledger that is damaged, move data/ledger away and leave data/journal in place \
+         (`conclave-node repair set-ledger-aside`)"
     } else {
         "check the disk"
     }

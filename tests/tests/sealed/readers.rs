@@ -131,3 +131,17 @@ fn a_swapped_recipient_file_is_refused() {
     sh("owner 0 sealed add deals/ acme.recipient").succeeds();
     assert_eq!(deals(&cluster, 2), "410");
 }
+
+#[test]
+fn a_gateway_that_names_readers_is_not_ready_without_a_key() {
+    let cluster = start(Setup::raft());
+    sh(&cluster, "rm net/client1/encryption-key.1").succeeds();
+    let arguments = ["gateway", "--listen", "127.0.0.1:0", "--stop-on-eof", "--sealed-for", "acme"];
+    let gateway = spawn(&cluster, 1, &arguments);
+    let line = gateway.prints("\n");
+    let address = line.trim().rsplit('/').next().expect("an address");
+    conclave_tests::wait::until("the fault", || {
+        let answer = sh(&cluster, &format!("curl -s --noproxy '*' {address}/readyz")).stdout;
+        answer.contains("needs an encryption key").then_some(()).ok_or(answer)
+    });
+}

@@ -125,7 +125,12 @@ impl Replica {
             };
             let rows = readiness::require(client, obstacle).await?;
             let own = rows.into_iter().find(|row| row.replica.member.id == replica);
-            let home = own.and_then(|row| row.details?.home).unwrap_or_default();
+            let details = own.and_then(|row| row.details);
+            let is_independent = details.as_ref().is_some_and(|it| it.independent);
+            if key != present.key && is_independent && !epochs.own_replicas().contains(&key) {
+                warnings.push(format!("the replica is independent, so its clients get no results unless their own-replicas lists the next key, {key}"));
+            }
+            let home = details.and_then(|it| it.home).unwrap_or_default();
             if key != present.key && home.next_key.is_none() {
                 warnings.push("the node does not say whether it has this key; without it as `next-key`, it is locked out".to_owned());
             }

@@ -67,7 +67,7 @@ fn refuse_ledger(path: &Path) -> Result<(), CommandError> {
     }
     Err(refusal(format!(
         "there is a ledger at {}, which may be the last copy of some blocks; move it aside and keep it, and leave the \
-         journal in place",
+         journal in place (`conclave-node repair set-ledger-aside`)",
         path.display()
     )))
 }
