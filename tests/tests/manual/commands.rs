@@ -1,120 +1,149 @@
-//! `docs/reference/commands.md` against the `--help` of both programs.
+//! The lists of options in `docs/reference/commands.md` come from the `--help` of both programs.
+//!
+//! With `CONCLAVE_REWRITE=1`, the test writes them into the page.
 
-use super::{code_spans, page, rows, sections};
+use super::links::root;
+use super::{code_spans, page};
 use conclave_tests::{binaries, command};
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// The long options of a command, each with its default.
-type Options = BTreeMap<String, Fallback>;
+/// How each generated line begins.
+const ITEM: &str = "- `-";
 
-/// What a command does without an option.
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum Fallback {
-    /// It refuses to run.
-    Required,
-    /// It takes this value.
-    Value(String),
-    /// Anything else, which page and help describe in their own words.
-    Other,
+/// An option, as the help shows it.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Flag {
+    /// Such as `--out FILE`.
+    usage: String,
+    meaning: String,
 }
 
 #[test]
-fn the_page_has_every_command_and_option_with_its_default_and_no_others() {
-    let mut actual = BTreeMap::new();
-    collect(&binaries::conclave(), &["conclave"], &mut actual);
-    collect(&binaries::conclave_node(), &["conclave-node"], &mut actual);
-    let documented = documented();
-    assert_eq!(
-        documented.keys().collect::<Vec<_>>(),
-        actual.keys().collect::<Vec<_>>(),
-        "the commands in docs/reference/commands.md (left) and in --help (right)"
-    );
-    for (name, options) in &actual {
-        assert_eq!(
-            &documented[name], options,
-            "the options of `{name}` in docs/reference/commands.md (left) and in --help (right)"
-        );
-    }
-}
-
-/// The commands that have a heading on the page.
-fn documented() -> BTreeMap<String, Options> {
+fn the_page_has_every_command_with_the_options_of_its_help() {
+    let mut helps = BTreeMap::new();
+    collect(&binaries::conclave(), &["conclave"], &mut helps);
+    collect(&binaries::conclave_node(), &["conclave-node"], &mut helps);
     let page = page("reference/commands.md");
-    let (mut commands, mut global) = (BTreeMap::new(), Options::new());
-    for (heading, text) in sections(&page) {
-        if heading == "Options of every `conclave` command" {
-            global = options_in_table(text);
-        } else if heading.starts_with('`') {
-            for name in code_spans(heading) {
-                let mut options = options_in_table(text);
-                if name.starts_with("conclave ") {
-                    options.extend(global.clone());
-                }
-                commands.insert(name.to_owned(), options);
-            }
-        }
+    let generated = with_options(&page, helps);
+    if std::env::var_os("CONCLAVE_REWRITE").is_some() {
+        std::fs::write(root().join("docs/reference/commands.md"), generated).expect("the page");
+        return;
     }
-    commands
+    let difference = page.lines().zip(generated.lines()).find(|(old, new)| old != new);
+    assert!(page == generated, "run this test with CONCLAVE_REWRITE=1: {difference:#?}");
 }
 
-fn options_in_table(text: &str) -> Options {
-    let mut options = Options::new();
-    for row in rows(text.find("| option |").map_or("", |at| &text[at..])) {
-        let fallback = match row[1].strip_prefix('`').and_then(|rest| rest.strip_suffix('`')) {
-            Some(value) if !value.starts_with('$') => Fallback::Value(value.to_owned()),
-            _ if row[1] == "required" => Fallback::Required,
-            _ => Fallback::Other,
-        };
-        let names = code_spans(row[0]).filter_map(long_option);
-        options.extend(names.map(|name| (name.to_owned(), fallback.clone())));
-    }
-    options
-}
-
-/// Adds the command that `words` name, or all commands below it.
-fn collect(program: &Path, words: &[&str], commands: &mut BTreeMap<String, Options>) {
+/// Adds the help of the command that `words` name, or of all commands below it.
+fn collect(program: &Path, words: &[&str], helps: &mut BTreeMap<String, String>) {
     let arguments = words[1..].iter().chain(&["--help"]);
     let help = command::run(program, arguments).succeeds().stdout;
     let (_, usage) = help.split_once("Usage:").expect("a line of usage");
     let (usage, rest) = usage.split_once('\n').expect("more than the usage");
     if !usage.ends_with("<COMMAND>") {
-        commands.insert(words.join(" "), options_in_help(&help));
+        helps.insert(words.join(" "), help);
         return;
     }
     // The commands stand under one heading or several, and before the options.
     let lines = rest.lines().take_while(|line| *line != "Options:");
     let names = lines.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
     for name in names.filter(|name| !["", "help"].contains(name)) {
-        collect(program, &[words, &[name]].concat(), commands);
+        collect(program, &[words, &[name]].concat(), helps);
     }
 }
 
-fn options_in_help(help: &str) -> Options {
+/// The page, with a new list at the end of each command's section.
+fn with_options(page: &str, mut helps: BTreeMap<String, String>) -> String {
+    let global = flags(&helps["conclave put"], "Global options:");
+    let (mut sections, mut described) = (Vec::new(), BTreeMap::new());
+    for section in page.split("\n##") {
+        let heading = section.lines().next().expect("a heading").trim_start_matches(['#', ' ']);
+        let items = if heading == "Options of every `conclave` command" {
+            list("conclave", &global, &mut described)
+        } else if heading.starts_with('`') {
+            let names = Vec::from_iter(code_spans(heading));
+            let help = |name: &&str| helps.remove(*name).unwrap_or_else(|| panic!("no `{name}`"));
+            let own = |help: String| {
+                let all = ["Options:", "Global options:"]
+                    .into_iter()
+                    .flat_map(|heading| flags(&help, heading));
+                Vec::from_iter(all.filter(|flag| !global.contains(flag)))
+            };
+            let all = Vec::from_iter(names.iter().map(help).map(own));
+            assert!(all.iter().all(|it| *it == all[0]), "{heading} differ in their options");
+            list(names[0], &all[0], &mut described)
+        } else {
+            sections.push(section.to_owned());
+            continue;
+        };
+        let prose = Vec::from_iter(section.split("\n\n").filter(|it| !it.starts_with(ITEM)));
+        let text = format!("{}\n\n{items}", prose.join("\n\n").trim_end());
+        sections.push(format!("{}\n", text.trim_end()));
+    }
+    assert!(helps.is_empty(), "the page has no heading for {:?}", helps.keys());
+    sections.join("\n##")
+}
+
+/// A command's options in Markdown. Those that an earlier command has too only refer to it.
+fn list<'a>(command: &'a str, flags: &[Flag], described: &mut BTreeMap<Flag, &'a str>) -> String {
+    let (mut items, mut shared) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+    for flag in flags {
+        match *described.entry(flag.clone()).or_insert(command) {
+            first if first == command => {
+                items.push(format!("- `{}`: {}", flag.usage, flag.meaning))
+            }
+            first => shared.entry(first).or_default().push(format!("`{}`", flag.usage)),
+        }
+    }
+    for (first, usages) in shared {
+        let first = first.split_once(' ').map_or(first, |(_, words)| words);
+        items.push(format!("- {}: as for `{first}`", usages.join(", ")));
+    }
+    items.join("\n")
+}
+
+/// The options under one heading of a help.
+fn flags(help: &str, heading: &str) -> Vec<Flag> {
     let usage = help.lines().find(|line| line.starts_with("Usage:")).expect("a line of usage");
-    let (_, list) = help.split_once("\nOptions:\n").expect("a list of options");
-    let mut descriptions: Vec<(&str, String)> = Vec::new();
-    let lines = list.lines().filter(|line| *line != "Global options:");
+    let lines = help.lines().skip_while(|line| *line != heading).skip(1);
+    let mut found: Vec<(&str, Vec<&str>)> = Vec::new();
     for line in lines.take_while(|line| line.is_empty() || line.starts_with(' ')) {
         // An option is indented by two spaces if it has a short form, and by six if not. Descriptions are further in.
         if line.starts_with("  -") || line.starts_with("      --") {
-            descriptions.push((long_option(line).expect("a long form"), String::new()));
+            let (name, text) = line.trim().split_once("  ").unwrap_or((line.trim(), ""));
+            found.push((name, vec![text.trim()]));
+        } else {
+            found.last_mut().expect("an option comes first").1.push(line.trim());
         }
-        descriptions.last_mut().expect("an option comes first").1.push_str(line);
     }
-    descriptions.retain(|(name, _)| *name != "--help");
-    let fallback = |name: &str, description: &str| {
-        let default = description.split_once("[default: ").and_then(|(_, it)| it.split_once(']'));
-        let is_in_usage = usage.split(' ').any(|word| word == name);
-        match default {
-            Some((value, _)) if !value.contains(' ') => Fallback::Value(value.to_owned()),
-            None if is_in_usage && !description.contains("[env: ") => Fallback::Required,
-            _ => Fallback::Other,
+    found.retain(|(name, _)| !name.ends_with("--help"));
+    let flag = |(name, lines): (&str, Vec<&str>)| {
+        let mut meaning = markdown(&lines);
+        if usage.contains(&format!(" {name}")) && !meaning.contains("[env: ") {
+            meaning += " [required]";
         }
+        Flag { usage: name.replace(['<', '>'], ""), meaning }
     };
-    descriptions.iter().map(|(name, text)| ((*name).to_owned(), fallback(name, text))).collect()
+    found.into_iter().map(flag).collect()
 }
 
-fn long_option(text: &str) -> Option<&str> {
-    text.split(' ').find(|word| word.starts_with("--"))
+/// The lines of a description as one, followed by a list of the possible values.
+fn markdown(lines: &[&str]) -> String {
+    let (mut text, mut values) = (Vec::new(), Vec::new());
+    for line in lines.iter().filter(|line| !["", "Possible values:"].contains(line)) {
+        match line.strip_prefix("- ").map(|it| it.split_once(':').ok_or(it)) {
+            Some(Ok((value, meaning))) => {
+                values.push(format!("\n  - `{value}`: {}", meaning.trim()))
+            }
+            Some(Err(value)) => values.push(format!("\n  - `{value}`")),
+            None => text.push(*line),
+        }
+    }
+    let mut text = text.join(" ");
+    // The help shows a variable's present value.
+    if let Some((before, rest)) = text.split_once("[env: ") {
+        let (name, rest) = rest.split_once('=').expect("a variable");
+        text = format!("{before}[env: {name}]{}", rest.split_once(']').expect("its end").1);
+    }
+    (text + &values.concat()).replace('\\', r"\\")
 }
