@@ -92,13 +92,13 @@ enum Command {
 #[derive(clap::Args)]
 struct StartArgs {
     /// The replica's home: the directory of node.toml.
-    #[arg(long, env = "CONCLAVE_HOME")]
+    #[arg(long, value_name = "DIR", env = "CONCLAVE_HOME")]
     home: PathBuf,
     /// Stop when standard input ends, so that the node never outlives what started it.
     #[arg(long)]
     stop_on_eof: bool,
     /// The log format; by default node.toml decides.
-    #[arg(long, value_enum)]
+    #[arg(long, value_name = "FORMAT", value_enum)]
     log_format: Option<Format>,
     /// Run this program's applications even if the owners voted on other sources; for an emergency fix.
     #[arg(long)]

@@ -12,7 +12,7 @@ pub struct CheckGenesisArgs {
     /// The genesis file.
     file: PathBuf,
     /// The format of the output.
-    #[arg(short = 'w', long, value_enum, default_value_t = Format::Simple)]
+    #[arg(short = 'w', long, value_name = "FORMAT", value_enum, default_value_t = Format::Simple)]
     write_out: Format,
 }
 

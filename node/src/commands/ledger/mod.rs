@@ -90,7 +90,7 @@ enum LedgerCommand {
         #[arg(long, value_name = "FILE", conflicts_with = "home")]
         snapshot: Option<PathBuf>,
         /// How the result is printed.
-        #[arg(short = 'w', long = "write-out", value_enum, default_value_t)]
+        #[arg(short = 'w', long = "write-out", value_name = "FORMAT", value_enum, default_value_t)]
         output: Output,
     },
     /// Name the first block or key in which two ledgers differ.
@@ -120,7 +120,7 @@ struct Of {
     #[arg(long, value_name = "DIR", env = "CONCLAVE_HOME")]
     home: PathBuf,
     /// How the result is printed.
-    #[arg(short = 'w', long = "write-out", value_enum, default_value_t)]
+    #[arg(short = 'w', long = "write-out", value_name = "FORMAT", value_enum, default_value_t)]
     output: Output,
 }
 

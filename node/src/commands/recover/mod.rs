@@ -39,7 +39,7 @@ pub struct RecoverArgs {
     #[arg(long)]
     decided_only: bool,
     /// How the result is printed.
-    #[arg(short = 'w', long = "write-out", value_enum, default_value_t)]
+    #[arg(short = 'w', long = "write-out", value_name = "FORMAT", value_enum, default_value_t)]
     output: Output,
 }
 

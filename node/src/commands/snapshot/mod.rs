@@ -26,6 +26,7 @@ pub struct SnapshotArgs {
     #[arg(
         short = 'w',
         long = "write-out",
+        value_name = "FORMAT",
         value_enum,
         default_value_t,
         global = true,
