@@ -56,7 +56,7 @@ pub use server::Page;
 /// Arguments of `view`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-This client asks every replica and compares the answers, so that you see when one of them lies. Only this machine can open the \
+This client asks every replica and compares the replies, so that you see when one of them lies. Only this machine can open the \
 page. Anybody on it who knows the printed address can read the page, and write with this client's key.
 
 From another machine, forward the port (ssh -L 9000:127.0.0.1:8080 HOST), and open the printed address with localhost:9000 in \

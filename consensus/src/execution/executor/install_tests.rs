@@ -220,7 +220,7 @@ fn a_replay_checks_the_root_of_a_state_between_checkpoints() {
     let [_, server] = whole_and_transferred(&crash_only(), 14);
     let mut certificate = offered(&crash_only(), &server).unwrap().0.certificate;
     assert_eq!(objection(&crash_only(), &certificate), None);
-    assert!(objection(&genesis(), &certificate).unwrap().contains("no checkpoint"));
+    assert!(objection(&genesis(), &certificate).unwrap().contains("not a checkpoint"));
     certificate.checkpoint.state_root = certificate.checkpoint.header;
     assert!(objection(&crash_only(), &certificate).unwrap().contains("another state"));
 }

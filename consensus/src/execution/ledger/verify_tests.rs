@@ -171,7 +171,7 @@ fn a_changed_block_is_found_and_named() {
         ("results gone", Table::Blocks, &results, None, "results are missing"),
         ("body gone", Table::Bodies, &key, None, "body is missing"),
         ("body of another block", Table::Bodies, &key, other, "not the batch"),
-        ("garbled body", Table::Bodies, &key, Some(vec![1; 9]), "no batch"),
+        ("garbled body", Table::Bodies, &key, Some(vec![1; 9]), "not a batch"),
         ("certificate gone", Table::Commits, &key, None, "certificate is missing"),
         ("certificate forged", Table::Commits, &key, Some(vec![9; 3]), "forged"),
         ("results garbled", Table::Blocks, &results, Some(vec![255; 30]), "decode"),
