@@ -18,7 +18,7 @@ impl Load for Mirror {
     fn start(self: Arc<Self>, world: &World, workers: &mut Workers) {
         let Some(postgres) = Postgres::start() else { return };
         let line = format!(
-            "conclave --home gateway {} 2>&1",
+            "conclave --home client {} 2>&1",
             command(self.postgres.get_or_init(|| postgres))
         );
         let carrier = world.organization(CARRIER);
