@@ -119,8 +119,21 @@ fn altered(mut bytes: Vec<u8>, random: &mut StdRng) -> Vec<u8> {
 }
 
 #[test]
-fn the_page_agrees_with_the_command_on_each_vector_and_on_a_thousand_altered_files() {
+fn the_page_agrees_with_the_command_on_each_vector() {
     let Some(page) = Page::open() else { return };
+    let [refused, _] = compare_vectors(&page, 2);
+    assert!(refused >= 40, "{refused}");
+}
+
+#[test]
+fn the_page_agrees_with_the_command_on_a_thousand_altered_files() {
+    let Some(page) = Page::open() else { return };
+    let [refused, proven] = compare_vectors(&page, 40);
+    assert!(refused >= 1000 && proven > 0, "{refused} and {proven}");
+}
+
+/// Also compares altered copies of each valid vector, and counts the refused and the proven ones.
+fn compare_vectors(page: &Page, copies: usize) -> [usize; 2] {
     let (scratch, mut random, mut verdicts) =
         (tempfile::NamedTempFile::new().expect("a file"), StdRng::seed_from_u64(1), [0; 2]);
     for folder in
@@ -143,14 +156,14 @@ fn the_page_agrees_with_the_command_on_each_vector_and_on_a_thousand_altered_fil
         for file in
             files.iter().filter(|it| it.is_file() && page.agrees(kind, it, &genesis, &options))
         {
-            for _ in 0..40 {
+            for _ in 0..copies {
                 fs::write(&scratch, altered(fs::read(file).expect("a vector"), &mut random))
                     .expect("our own file");
                 verdicts[usize::from(page.agrees(kind, scratch.path(), &genesis, &options))] += 1;
             }
         }
     }
-    assert!(verdicts[0] >= 1000 && verdicts[1] > 0, "{verdicts:?}");
+    verdicts
 }
 
 #[test]
