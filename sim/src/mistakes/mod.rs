@@ -817,7 +817,7 @@ mod tests {
         for part in [
             "consensus/src",
             "config/src",
-            "crypto/src/envelope.rs",
+            "crypto/src/envelope",
             "crypto/src/signature.rs",
             "module/src",
             "node/src",
