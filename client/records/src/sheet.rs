@@ -10,7 +10,7 @@ use std::fs::File;
 use std::io::{self, Seek as _, Write};
 use std::iter::repeat_n;
 
-/// The most columns for fields. Whoever writes the values chooses their number.
+/// The most columns for fields. Without a limit, a writer could add any number of them.
 pub const COLUMNS_MAX: usize = 500;
 
 /// Excel reads 32,767 characters into a cell, and takes the rest for further cells.

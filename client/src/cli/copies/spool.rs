@@ -75,7 +75,7 @@ impl Spool {
         Ok(spool)
     }
 
-    /// What the reader of the export should know.
+    /// Warnings for the reader of the export.
     pub(crate) fn remarks(&self, source: &Source) -> Vec<String> {
         let mut counted = vec![(source.sealed_values(), self.sealed)];
         if let Rows::Csv(sheet) = &self.rows {

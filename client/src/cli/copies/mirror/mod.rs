@@ -51,7 +51,7 @@ pub(crate) struct Mirror {
     no_follow: bool,
 }
 
-/// What a mirror remembers from one attempt to the next.
+/// The state that a mirror keeps between attempts.
 #[derive(Default)]
 struct Attempts {
     /// Whether it has ever reached both sides. A failure before that is more likely a mistake than an outage.

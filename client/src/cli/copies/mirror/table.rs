@@ -43,7 +43,7 @@ pub(super) struct Table<'a> {
     /// The quoted names of the two tables.
     rows: String,
     state: String,
-    /// What was committed last, and whether it was decrypted; `None` before the table exists.
+    /// The last committed progress, and whether the rows are decrypted; `None` before the table exists.
     stored: Option<(Progress, bool)>,
 }
 
@@ -111,7 +111,7 @@ impl<'a> Table<'a> {
         self.stored.is_some_and(|(_, is_decrypted)| is_decrypted)
     }
 
-    /// What would make a sum over the table smaller than its reader expects.
+    /// Warnings about rows that a sum over the table would miss.
     pub(super) async fn remarks(&self) -> Result<Vec<String>, Error> {
         let counts = format!(
             "SELECT count(*), count(*) FILTER (WHERE position($1::bytea IN value_bytes) = 1), count(*) FILTER (WHERE value_text LIKE '{{%') FROM {}",
