@@ -20,7 +20,7 @@ pub(super) struct Earlier {
     /// Your owner's key file of that cluster, if this home has another key, or a client's encryption-key.N
     #[arg(long, value_name = "FILE", requires = "state")]
     earlier_key: Option<PathBuf>,
-    /// What becomes of the values from before a takeover in that cluster
+    /// Whether the recipients may read values from before a takeover in that cluster
     #[arg(long, value_name = "CHOICE", requires = "state")]
     before_takeover: Option<Past>,
 }
