@@ -63,7 +63,7 @@ impl Story {
             values.push((organization, text));
         }
         if answers.iter().any(|answer| *answer != answers[0]) {
-            return Err(wrong("the answers differ".to_owned()));
+            return Err(wrong("the replies differ".to_owned()));
         }
         self.stage.done(
             slides::read(&key, values),
