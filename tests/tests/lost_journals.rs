@@ -1,7 +1,16 @@
 //! The same ledger continues after more journals were lost than replicas may fail.
 
 use crate::sealed::sh;
+use conclave_tests::browser::Browser;
 use conclave_tests::{Cluster, Setup, Workload, audit, wait};
+
+fn lose_two_disks(cluster: &mut Cluster) {
+    cluster.nodes[2..].iter_mut().for_each(|node| node.kill());
+    for node in &mut cluster.nodes[2..] {
+        node.wipe();
+        node.start();
+    }
+}
 
 /// Replicas 2 and 3 lose their disks under load. The clients keep running.
 fn rejoins(setup: &Setup) {
@@ -9,11 +18,7 @@ fn rejoins(setup: &Setup) {
     sh(&cluster, "client 0 put ship 'at sea' --receipt old.json").succeeds();
     let load = Workload::start(cluster.client_home(1), "load", 4);
     load.wait_for_more(200);
-    cluster.nodes[2..].iter_mut().for_each(|node| node.kill());
-    for node in &mut cluster.nodes[2..] {
-        node.wipe();
-        node.start();
-    }
+    lose_two_disks(&mut cluster);
     let command = "conclave-node rejoin --lost 2,3";
     wait::until("doctor to print the command", || {
         let said = cluster.conclave(0, &["doctor"]).stdout;
@@ -25,7 +30,7 @@ fn rejoins(setup: &Setup) {
     });
     sh(&cluster, &format!("echo | {command} --home net/node2"))
         .exits(4)
-        .says(&["no order was given"]);
+        .says(&["nothing was done"]);
     let rejoined = sh(&cluster, &format!("echo y | {command} --home net/node2"))
         .succeeds()
         .says(&["acme (0), globex (1)"]);
@@ -46,6 +51,18 @@ fn two_pbft_replicas_rejoin_on_one_command() {
 #[test]
 fn two_tendermint_replicas_rejoin_on_one_command() {
     rejoins(&Setup::tendermint());
+}
+
+#[test]
+fn the_console_says_that_an_operator_has_to_act() {
+    let Some(browser) = Browser::start(1280, 720) else { return };
+    let mut cluster = Cluster::start();
+    cluster.conclave(0, &["put", "ship", "at sea"]).succeeds();
+    let page = crate::view::open(&cluster);
+    lose_two_disks(&mut cluster);
+    browser.open(&page.url());
+    browser.until_text(".verdict p", "Writes resume only when an operator acts.");
+    browser.inspect("cluster-lost-journals");
 }
 
 #[test]

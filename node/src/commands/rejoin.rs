@@ -54,7 +54,7 @@ pub(crate) fn run(args: RejoinArgs) -> Result<(), CommandError> {
             Progress::Survivors(names) => {
                 confirm(&names, args.yes)?;
                 tell(
-                    "The order holds until the replica rejoins or restarts, even if you end this command.",
+                    "The replica keeps trying until it rejoins or restarts, even if you end this command.",
                 );
                 order.dry_run = false;
             }
@@ -102,5 +102,5 @@ fn confirm(survivors: &[String], is_given: bool) -> Result<(), CommandError> {
     if ["y", "yes"].contains(&reply.trim().to_lowercase().as_str()) {
         return Ok(());
     }
-    Err(CommandError::new(ExitCode::Refused, "no order was given; reply y, or pass --yes"))
+    Err(CommandError::new(ExitCode::Refused, "nothing was done; reply y, or pass --yes"))
 }

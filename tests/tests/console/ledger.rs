@@ -9,6 +9,7 @@ use conclave_tests::wait;
 use serde_json::json;
 use std::collections::BTreeSet;
 
+use crate::pruning::{prune_through, pruning_after};
 use crate::view::open;
 
 const ENTER: &str = "\u{e006}";
@@ -148,6 +149,12 @@ fn a_key_is_found_in_the_tree_and_each_version_has_its_block_and_receipt() {
     browser.until_text(".history", "There is no key 'nothing'.");
     browser.until_text(".tree", "No key starts like this.");
     browser.inspect("ledger-mistakes");
+
+    let named = "join desk acme; owner 0 clients add desk/client.join --role writer --prefix acme/ --name billing
+        conclave --home desk put acme/7 paid";
+    crate::sealed::sh(&cluster, named).succeeds();
+    go(&browser, "#ledger/key/acme/7");
+    browser.until_text(".versions", "acme (billing)");
 }
 
 #[test]
@@ -267,4 +274,23 @@ fn a_sealed_key_has_a_padlock_and_only_a_recipient_reads_and_discloses_it() {
     browser.until_text(".versions", "(sealed)");
     assert!(!browser.text(".history").contains("Disclose"));
     browser.inspect("ledger-sealed-for-others");
+
+    cluster.owner(0, &["sealed", "remove", "deals/", "globex"]).succeeds();
+    browser.open("about:blank");
+    browser.open(&format!("{}#ledger/key/deals/7", page.url()));
+    browser.until_text(".padlock", "are sealed for acme.");
+}
+
+#[test]
+fn a_key_shows_its_value_after_its_blocks_were_pruned() {
+    let Some(browser) = Browser::start(1280, 720) else { return };
+    let mut cluster = pruning_after(Setup::raft(), |it| write_shipments(it));
+    cluster.start_all();
+    cluster.wait_ready();
+    prune_through(&cluster, "load", cluster.height());
+    let page = open(&cluster);
+    browser.open(&format!("{}#ledger/key/shipment/7", page.url()));
+    browser.until_text(".versions .whole", "delivered");
+    browser.until_text(".earlier", "pruned");
+    browser.inspect("ledger-pruned");
 }

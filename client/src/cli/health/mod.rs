@@ -9,5 +9,5 @@ mod refusal;
 mod sealed;
 pub(crate) mod status;
 mod uncompared;
-mod verdict;
+pub(crate) mod verdict;
 mod went_back;

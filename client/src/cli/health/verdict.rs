@@ -9,9 +9,6 @@ use conclave_consensus::common::quorum::{Faults, Quorums};
 use super::connectivity::Connectivity;
 use crate::cli::output::{Failure, printable_start};
 
-/// Roles of replicas that lost their journals and cast no votes until a quorum of the others lets them.
-const FORGOT: [ReplicaRole; 2] = [ReplicaRole::Rejoining, ReplicaRole::RolledBack];
-
 /// Characters shown of a reason that a replica gives. It takes one or two sentences, but a replica that lies may send
 /// more.
 pub(super) const REASON_CHARACTERS_MAX: usize = 500;
@@ -29,8 +26,6 @@ pub(crate) fn verdict(rows: &[DetailedStatus], faults: Faults) -> Result<(), Fai
             ),
         ));
     }
-    let has_forgotten =
-        |status: &NodeStatus| FORGOT.iter().any(|role| status.engine.has_role(*role));
     let forgot = answers().filter(|status| has_forgotten(status)).count();
     let lost = |with_silent| {
         let lost = rows
@@ -91,11 +86,16 @@ pub(crate) fn verdict(rows: &[DetailedStatus], faults: Faults) -> Result<(), Fai
     Err(Failure::new(ExitCode::Interrupted, message))
 }
 
+/// Whether a replica has lost its journal, and casts no votes until a quorum of the others lets it.
+pub(crate) fn has_forgotten(status: &NodeStatus) -> bool {
+    status.engine.is_rejoining() || status.engine.has_role(ReplicaRole::RolledBack)
+}
+
 /// The advice for a cluster in which these voters have lost their journals, and the others are not a quorum.
 fn remedy(lost: &[String], voters: usize, quorum: usize) -> String {
     let step = if lost.len() < quorum {
         let (needed, list) = (quorum - (voters - lost.len()), lost.join(","));
-        format!("run `conclave-node rejoin --lost {list}` for {needed} of these replicas")
+        format!("run `conclave-node rejoin --lost {list}` on {needed} of their machines")
     } else {
         "the operators have to move the keys to a new cluster".to_owned()
     };

@@ -117,16 +117,19 @@ async fn history(State(site): State<Site>, Json(asked): Json<Key>) -> Reply {
         }
         Some(Ok(earlier)) => {
             let mark = earlier.mark.to_string();
-            json!({"changes": changes(&earlier.changes), "mark": mark, "more": earlier.more})
+            json!({"changes": changes(&earlier.changes), "mark": mark, "more": earlier.more, "pruned_below": earlier.pruned_below})
         }
         Some(Err(reason)) => json!({"changes": [], "reason": reason}),
         None => Value::Null,
     };
+    let lacks_newest = history.version > 0 && history.current.is_empty();
+    let value = if lacks_newest { present_value(&site, &key).await? } else { None };
     Ok(Json(json!({
         "id": id(&key),
         "text": text(&key),
         "version": history.version,
         "versions": changes(&history.current),
+        "value": value,
         "mark": history.mark.to_string(),
         "gap": history.gap.as_ref().map(gap_text),
         "earlier": earlier,
@@ -135,8 +138,18 @@ async fn history(State(site): State<Site>, Json(asked): Json<Key>) -> Reply {
     })))
 }
 
+/// The beginning of a key's value, which the state still has when its block was pruned.
+async fn present_value(site: &Site, key: &[u8]) -> Result<Option<String>, Problem> {
+    let Some(entry) = site.client.get(key).await?.0 else { return Ok(None) };
+    let is_sealed = site.client.protection(key, &entry.value, None) == Protection::Unreadable;
+    let value = with_inputs_opened(&site.client, entry.value).await;
+    Ok(Some(if is_sealed { "(sealed)".to_owned() } else { text(&value) }))
+}
+
 /// The seal over a key, if there is one. It is optional, so a failure to read it is ignored.
 async fn seal_json(site: &Site, key: &[u8]) -> Option<Value> {
+    // A console only reads, so nothing else would tell it that the recipients have changed.
+    site.client.announced_list().await.ok()?;
     let generation = site.client.generation(key).await.ok()??;
     let recipients = Value::from_iter(generation.recipients().map(|it| it.organization.as_str()));
     Some(

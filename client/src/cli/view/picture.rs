@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cli::health::connectivity::Connectivity;
 use crate::cli::health::findings::{Cluster, Finding, examine};
+use crate::cli::health::verdict::has_forgotten;
 use crate::cli::output::printable_start;
 use conclave_consensus::common::quorum::Faults;
 
@@ -104,6 +105,7 @@ fn replica(cluster: &Cluster<'_>, row: &DetailedStatus, state: State, proofs: &P
         "organization": member.organization,
         "state": state,
         "role": status(row).map(|status| printable_start(&status.engine.role, ROLE_MAX)),
+        "lost_journal": status(row).is_some_and(has_forgotten),
         "unlinked": unlinked(cluster, row),
         "accusers": cluster.rows.iter().filter(accuses).count(),
         "has_proof": proofs.contains_key(&member.id),

@@ -20,6 +20,7 @@ export function historyVerdict({ text, version, versions, gap, earlier, mark: ki
   const deleted = earlier?.changes[0];
   if (version === 0 && deleted) return [[key, " was deleted."], [author(deleted.author), ` deleted it on ${day(deleted.time_ms, "long")}. The ledger keeps all that it held.`]];
   if (version === 0) return [[key, " does not exist now."], "The replicas cannot tell yet whether it did before."];
+  if (versions.length === 0) return [[key, ` has ${has}.`], "No replica could supply its history. Its present value is not affected."];
   if (gap) return [[key, ` has ${has}, and `, h("em.alarm", "some are missing"), "."], "No replica could supply them. Those that are shown have no gap."];
   if (versions.length < version) return [[key, ` has ${has}.`], `The newest ${number(versions.length)} are shown, without a gap. ${receipts}`];
   const end = kind === "proven" ? ", and none is missing." : ".";
@@ -49,6 +50,11 @@ export function historyCard(on) {
     const titles = ["Version", "Value", "Written by", "Ledger time, UTC", "Block", hasReceipts && "Receipt"].filter(Boolean);
     const isWide = [...versions, ...earlier?.changes ?? []].some(change => change.text?.length > NARROW_MAX);
     fill(list, h(isWide ? "table.wide" : "table", h("thead", h("tr", titles.map(title => h("th", { scope: "col" }, title)))), h("tbody", rows(versions)), older));
+    if (history.value !== null) {
+      // The mark of the history does not cover a value that was read from the state.
+      frame.head("Present value");
+      fill(list, h("p.whole", foreign(history.value)));
+    }
     list.scrollTop = 0;
     const more = h("button.link", { onclick: on.more }, "Show older ones");
     const parts = gap ? ["warn", h("span.alarm", foreign(`${capital(gap)}.`))]

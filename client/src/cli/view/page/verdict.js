@@ -25,8 +25,10 @@ export function sentences(picture) {
   if (takes_writes === null) {
     return [[h("em.alarm", "Writes may be paused"), `: ${votes} from here${needed}`], [troubles(picture)[0], "This console cannot tell more."]];
   }
-  const safe = "Nothing is lost, and writes wait for enough votes.";
-  return [[h("em.alarm", "Stopped to stay safe"), voting < quorum ? `: ${votes}${needed}` : "."], [troubles(picture).slice(0, 2), safe]];
+  const headline = [h("em.alarm", "Stopped to stay safe"), voting < quorum ? `: ${votes}${needed}` : "."];
+  const journals = replicas.filter(replica => !replica.lost_journal).length;
+  if (journals < quorum) return [headline, "Too many replicas have lost their journals. Writes resume only when an operator acts."];
+  return [headline, [troubles(picture).slice(0, 2), "Nothing is lost, and writes wait for enough votes."]];
 }
 
 /** The verdict in a few words, for the page's header. */
