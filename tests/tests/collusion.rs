@@ -157,6 +157,10 @@ fn the_clients_of_an_independent_replica_accept_nothing_of_another_branch() {
     let exposed = run(cluster, OURS, "receipt check false.json").exits(1);
     exposed.says(&[&format!("your replica has another {block}"), "must explain"]);
     // A forger may also pick a block that the victim has not reached, or a value.
+    let reached = cluster.nodes[fork.victim].status_number("height").expect("it runs");
+    while verify(cluster, "later.json", "-w json").json()["height"].as_u64() <= Some(reached) {
+        run(cluster, THEIRS, "put later false --receipt later.json").succeeds();
+    }
     run(cluster, OURS, "--timeout 2s receipt check later.json")
         .exits(2)
         .says(&["your own replica"]);
@@ -269,6 +273,21 @@ fn a_fork_is_noticed_without_a_common_checkpoint_and_proven_by_a_later_block() {
     let ours = cluster.nodes[victim]
         .ledger("export", &["--state", "--to", &found["last_different_batch"].to_string()]);
     assert_eq!(ours.succeeds().json()["value"], "ours");
+}
+
+#[test]
+fn an_unprotected_owner_is_warned_when_it_rotates_an_independent_replica() {
+    let mut cluster = Cluster::generate(&Setup::default());
+    make_independent(&cluster, 2);
+    start(&mut cluster, &[0, 1, 2, 3]);
+    cluster.wait_settled(cluster.height());
+    cluster.operator(2, &["next-key"]).succeeds();
+    sh(
+        &cluster,
+        "rm net/node2/owner/own-replicas; owner 2 replica 2 --key net/node2/next-key.join",
+    )
+    .succeeds()
+    .says(&["its clients get no results unless their own-replicas lists the next key"]);
 }
 
 #[test]
