@@ -99,7 +99,7 @@ impl Invoke {
             };
             if let Reason::Repeated(first) = refused.reply {
                 common.written(first.height.0);
-                let message = "the result of that first call with this key cannot be fetched; it may have been a refusal";
+                let message = "that was an earlier call with this key, whose result cannot be fetched and may have been a refusal";
                 return Err(Failure::new(ExitCode::Error, message));
             }
             common.wrote_nothing();

@@ -86,7 +86,7 @@ impl TableTrial<'_> {
             Ok(())
         })?;
         warnings.extend(changes.into_values());
-        warnings.extend(building.iter().map(|index| format!("the index {index} of {table} has no pages until further calls of `reindex` have finished it")));
+        warnings.extend(building.iter().map(|index| format!("the index {index} of the table {table} cannot be queried until further calls of `reindex` have finished it")));
         built.iter().try_for_each(|index| self.try_index(table, index, &mut unmatched))
     }
 

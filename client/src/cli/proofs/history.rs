@@ -105,6 +105,7 @@ impl HistoryCommand {
             let [newest, oldest] = [newest, oldest].map(|it| it.change.version().unwrap_or(0));
             let sentence = match (newest, oldest) {
                 (1, _) => "Version 1 is the only one".to_owned(),
+                _ if newest == oldest => format!("Version {newest} is the newest"),
                 _ => format!("The versions run from {newest} to {oldest} without a gap"),
             };
             let is_cut = oldest > 1 && history.gap.is_none();
