@@ -76,5 +76,5 @@ function transaction({ index, call: called, operations, more, author: by }, heig
     called?.refused && h(".soft.cut", { title: called.refused }, foreign(`${capital(called.refused)}.`)),
     operations.length === 0 && !called ? h(".soft", "no operations") : operations.map(operation),
     more > 0 && h(".soft", `and ${number(more)} more`),
-    h(".row.small", h(".soft.cut", author(by)), h("button.link.end.whole", { "aria-label": `${title} in full`, onclick: open }, "In full")));
+    h(".row.small", h(".soft.cut", author(by)), h("button.link.end.in-full", { "aria-label": `${title} in full`, onclick: open }, "In full")));
 }

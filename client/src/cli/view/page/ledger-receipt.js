@@ -49,7 +49,7 @@ export function receiptCard() {
       const hadFocus = original && document.activeElement === document.body;
       if (checked.genuine) {
         const alter = h("button.link.small.demo-only", { onclick: async () => check(await altered(file), file) }, "Change one letter and watch it fail");
-        const whole = h("button.link.small.whole", { onclick: () => openAccount("All that it proves", checked.account) }, "Read it in full");
+        const whole = h("button.link.small.in-full", { onclick: () => openAccount("All that it proves", checked.account) }, "Read it in full");
         say(checked.in_vain ? "refused" : "genuine", `${capital(checked.headline)}.`, file.name, h("p", contents(checked)), h(".row", alter, whole));
       } else {
         const back = original && h("button.link.small", { onclick: () => check(original) }, "Check the original again");
