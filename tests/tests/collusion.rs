@@ -158,7 +158,9 @@ fn the_clients_of_an_independent_replica_accept_nothing_of_another_branch() {
     exposed.says(&[&format!("your replica has another {block}"), "must explain"]);
     // A forger may also pick a block that the victim has not reached, or a value.
     let reached = cluster.nodes[fork.victim].status_number("height").expect("it runs");
-    while verify(cluster, "later.json", "-w json").json()["height"].as_u64() <= Some(reached) {
+    while verify(cluster, "later.json", "-w json").json()["height"].as_u64().expect("a height")
+        <= reached
+    {
         run(cluster, THEIRS, "put later false --receipt later.json").succeeds();
     }
     run(cluster, OURS, "--timeout 2s receipt check later.json")

@@ -25,7 +25,7 @@ use serde_json::{Value, json};
 use super::difference::{boundary, difference};
 use super::site::{Problem, Reply, Site};
 use crate::cli::common::call_text::application_result;
-use crate::cli::common::sealed_values::with_inputs_opened;
+use crate::cli::common::sealed_values::{HIDDEN, with_inputs_opened};
 use crate::cli::proofs::block::{account, summary};
 use crate::cli::proofs::browsing::{cut, gap_text, no_key, weaker_mark};
 use crate::cli::proofs::history::history_json;
@@ -143,7 +143,7 @@ async fn present_value(site: &Site, key: &[u8]) -> Result<Option<String>, Proble
     let Some(entry) = site.client.get(key).await?.0 else { return Ok(None) };
     let is_sealed = site.client.protection(key, &entry.value, None) == Protection::Unreadable;
     let value = with_inputs_opened(&site.client, entry.value).await;
-    Ok(Some(if is_sealed { "(sealed)".to_owned() } else { text(&value) }))
+    Ok(Some(if is_sealed { HIDDEN.to_owned() } else { text(&value) }))
 }
 
 /// The seal over a key, if there is one. It is optional, so a failure to read it is ignored.
