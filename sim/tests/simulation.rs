@@ -183,7 +183,7 @@ fn aimed_hunts_reach_the_marks_that_few_seeds_reach() {
         "no peer serves the target any more",
         "a target that nobody serves is held against who named it",
     ];
-    let aims: [(Attackers, Option<u16>, StoryChoice, &[&str]); 5] = [
+    let aims: [(Attackers, Option<u16>, StoryChoice, &[&str]); 6] = [
         (named("transfer-poisoner"), Some(7), lied_to, &lost),
         (
             named("lone-server"),
@@ -203,6 +203,7 @@ fn aimed_hunts_reach_the_marks_that_few_seeds_reach() {
             StoryChoice::Nothing,
             &["a request that nobody signed proves who proposed it"],
         ),
+        (named("change-pipeliner"), None, StoryChoice::Nothing, &["execution refuses a Rejoin"]),
         (Attackers::None, None, forgets, &["certified state was installed"]),
     ];
     for (attackers, replicas, story, marks) in aims {

@@ -131,7 +131,7 @@ pub const MARKS: &[Mark] = &[
     required("certified state was installed", "Catching up"),
     required("a ledger takes a whole state", "Catching up"),
     required("decided batches are asked for", "Catching up"),
-    required("execution refuses a Rejoin", "Epochs and Rejoin"),
+    rare("execution refuses a Rejoin", "Epochs and Rejoin"),
     required("f+1 SUSPECTs are joined", "Suspicion"),
     required("f+1 VIEW-CHANGEs above the own view are joined", "View change"),
     rare("no peer serves the target any more", "Catching up"),
