@@ -19,5 +19,8 @@ fn every_seeded_mistake_is_caught() {
     let survivors: Vec<&str> =
         found.iter().filter(|it| it.caught.is_none()).map(|it| it.mistake.name).collect();
     assert!(survivors.is_empty(), "`conclave-sim mutants --only NAME` for {survivors:?}");
+    for it in &found {
+        assert!(it.unclean.is_empty(), "seeds {:?} fail without {}", it.unclean, it.mistake.name);
+    }
     assert!(median(&found).unwrap() < MEDIAN_MAX);
 }

@@ -425,7 +425,11 @@ fn judge(found: &[Searched]) -> ExitCode {
     let caught = found.len() - survivors.len();
     let median = mutants::median(found).map_or("none".to_owned(), |seeds| seeds.to_string());
     print_line!("{caught} of {} mistakes caught, median {median} seeds", found.len());
-    if survivors.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    let unclean: usize = found.iter().map(|it| it.unclean.len()).sum();
+    if unclean > 0 {
+        print_line!("seeds that break a property without any mistake: {unclean}");
+    }
+    if survivors.is_empty() && unclean == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 fn list_attacks() {
