@@ -107,6 +107,10 @@ fn add_load(plan: &mut Plan, unequal: Unequal, random: &mut Random) {
             plan.heal_at = 2 * OVERLOAD_ENDS;
         }
         Unequal::SlowMember | Unequal::SlowPeer => {
+            if unequal == Unequal::SlowPeer {
+                // A peer's pace can be measured only if its frames arrive in order, as they do on a real stream.
+                plan.conditions.delay = (1_000, 1_000);
+            }
             let bytes = random.between(20_000, 40_000);
             let pause = bytes * SECOND / WRITTEN_BYTES;
             let seconds = if unequal == Unequal::SlowMember { 20 } else { 13 };
