@@ -75,6 +75,12 @@ pub(super) const ALL: &[Mistake] = &[
         &[of(SlowPeer)],
     ),
     mistake(
+        "known-batches-slow-a-run",
+        "a quick peer seems slow, because some of its batches were here already",
+        &[RETURNS_QUICKLY],
+        &[of(SlowPeer)],
+    ),
+    mistake(
         "dripped-bytes-buy-time",
         "a peer that drips bytes is waited for like one that sends",
         &[RETURNS_QUICKLY],

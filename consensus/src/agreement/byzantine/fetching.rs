@@ -312,7 +312,7 @@ impl<E: Hooks> Core<E> {
         if core.halted {
             return;
         }
-        if !is_kept {
+        if !is_kept && !core.continues_run(from, sequence) {
             return core.reject(from, Reject::Known);
         }
         core.due.deliver = true;
@@ -321,6 +321,13 @@ impl<E: Hooks> Core<E> {
             let here = Self::decided_here(engine);
             engine.core_mut().ask_next(here, true);
         }
+    }
+
+    /// Whether this is the next batch of this peer's run. It counts towards the peer's pace even if it is here already, as the
+    /// newest ones are if this replica has voted on them.
+    fn continues_run(&self, from: ReplicaId, sequence: Sequence) -> bool {
+        self.catch_up.runs.iter().any(|run| run.from == from && run.last.next() == sequence)
+            && !mistake!("known-batches-slow-a-run")
     }
 
     /// Notes that a batch of the run arrived. Returns whether it was the last one and the peer has more.
