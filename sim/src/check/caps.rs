@@ -51,7 +51,8 @@ impl Check for Caps {
                 let window = roles.genesis.limits.window as usize;
                 let durable = self.durable.get(replica).map_or(height.0, |it| height.0.min(*it));
                 let lags = status.decided.0.saturating_sub(durable) as usize;
-                let short = NAMED_MAX + PARTS_MAX * (4 * window + 128);
+                // The end of each epoch stays for ever.
+                let short = NAMED_MAX + PARTS_MAX * (4 * window + 128) + status.epoch.0 as usize;
                 let behind = self.behind.entry(*replica).or_default();
                 *behind = if *journal > short { lags.max(*behind) } else { lags };
                 let records = short + PARTS_MAX * *behind;

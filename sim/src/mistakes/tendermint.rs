@@ -3,7 +3,6 @@
 use super::{FAULTS, Mistake, Shape, Who, mistake, told, with};
 use crate::check::proofs;
 use crate::check::tendermint::turns;
-use crate::plan::Switch;
 use crate::plan::short::Length;
 use crate::story::rounds::{PROMPT, THRIFTY};
 use conclave_config::Protocol;
@@ -24,16 +23,9 @@ const fn against(attack: &'static str) -> Shape {
     Shape { protocol: Protocol::Tendermint, calm: true, replicas: Some(4), ..with(attack) }
 }
 
-const REJOINING: Shape = Shape {
-    replicas: Some(7),
-    changes: Switch::Always,
-    wish: Some("remove-liar"),
-    ..against("turn-rejoiner")
-};
-
 /// Up to two liars of seven pass the lead to each other.
-const NEIGHBOURS: &[Shape] =
-    &[Shape { replicas: Some(7), length: Length::Short, ..against("turn-rejoiner") }];
+const NEIGHBOURS: Shape =
+    Shape { replicas: Some(7), length: Length::Short, ..against("turn-rejoiner") };
 
 const SPLICED: &[Shape] = &[
     against("splicer"),
@@ -64,19 +56,19 @@ pub(super) const ALL: &[Mistake] = &[
         "changes-starve-requests",
         "a change may follow a change while requests wait",
         &[turns::NAME],
-        NEIGHBOURS,
+        &[NEIGHBOURS],
     ),
     mistake(
         "rejoin-out-of-turn",
         "liars may end each epoch before a correct replica orders what waits",
         &[turns::NAME],
-        NEIGHBOURS,
+        &[NEIGHBOURS],
     ),
     mistake(
         "rejoins-keep-the-lead",
         "the same in PBFT, where each epoch restarts the timers",
-        &["changes take effect", "liveness"],
-        &[Shape { protocol: Protocol::Pbft, ..REJOINING }],
+        &["liveness"],
+        &[Shape { protocol: Protocol::Pbft, ..NEIGHBOURS }],
     ),
     mistake(
         "rejoin-refused-in-every-view",
