@@ -5,6 +5,8 @@ use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::applications::Failure;
 use conclave_consensus::execution::sessions::RequestPosition;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
 
 use crate::applications::{ApplicationError, Replied};
 use crate::browse::{BrowseError, Browser, Mark};
@@ -13,6 +15,9 @@ use crate::error::ClientError;
 
 /// The most characters of an idempotency key.
 const KEY_CHARACTERS_MAX: usize = 255;
+
+/// The pause before the block of an earlier call is asked for again.
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 /// Refuses a text that cannot be an idempotency key.
 ///
@@ -26,6 +31,24 @@ pub fn check_idempotency_key(key: &str) -> Result<(), ClientError> {
     Err(ClientError::Invalid(format!(
         "an idempotency key has 1 to {KEY_CHARACTERS_MAX} printable ASCII characters"
     )))
+}
+
+/// Repeats a fetch until the client's timeout, so that a repeated call outlasts the restart of a replica as a first call does.
+///
+/// # Errors
+/// That of the last attempt.
+pub async fn retry_unavailable<T, F: Future<Output = Result<T, BrowseError>>>(
+    client: &Client,
+    fetch: impl Fn() -> F,
+) -> Result<T, BrowseError> {
+    let began = Instant::now();
+    loop {
+        match fetch().await {
+            Err(BrowseError::Unavailable(_)) if began.elapsed() < client.timeout() => {}
+            result => return result,
+        }
+        sleep(RETRY_PAUSE).await;
+    }
 }
 
 impl Client {
@@ -46,7 +69,8 @@ impl Client {
         let result = self.call_json(&format!("{application}#{key}"), json).await;
         let Err(ApplicationError::Refused(refused)) = &result else { return result };
         if let Failure::Repeated(first) = refused.reply
-            && let Ok(Some(answer)) = Box::pin(self.answer_at(first)).await
+            && let Ok(Some(answer)) =
+                Box::pin(retry_unavailable(self, || self.answer_at(first))).await
         {
             return Replied::repeated(&answer, first);
         }

@@ -37,6 +37,17 @@ impl Running {
         })
     }
 
+    /// Waits until one of its threads is blocked on a full pipe.
+    pub fn blocks_on_pipe(&self) {
+        wait::until("a write to a full pipe", || {
+            let threads = fs::read_dir(format!("/proc/{}/task", self.process.id()));
+            let threads = threads.expect("our own child").flatten();
+            let waits: String =
+                threads.flat_map(|it| fs::read_to_string(it.path().join("wchan"))).collect();
+            if waits.contains("pipe_write") { Ok(()) } else { Err(waits) }
+        });
+    }
+
     /// Sends it a signal.
     pub fn signal(&self, signal: Signal) {
         let id = self.process.id().try_into().ok().and_then(Pid::from_raw);

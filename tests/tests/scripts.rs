@@ -1,7 +1,9 @@
 //! A shell script pays once, learns why a command failed, and passes exact bytes and UTF-16 through pipes.
 
 use crate::sealed::sh;
-use conclave_tests::{Cluster, Outcome, Setup, skipped};
+use conclave_tests::{Cluster, Outcome, Running, Setup, binaries, skipped};
+use std::io::{Read as _, Write as _};
+use std::process::Command;
 
 const PAY: &str =
     r#"client 0 call bank '{"transfer":{"from":"acme","to":"globex","amount":30}}' -w json"#;
@@ -22,6 +24,29 @@ fn kind(outcome: Outcome) -> serde_json::Value {
         outcome.stderr.lines().last().expect("an error").parse().expect("JSON");
     assert_eq!(json["exit_code"], outcome.code);
     json["error"].take()
+}
+
+#[test]
+fn a_repeated_call_gets_its_receipt_although_the_replicas_restart() {
+    let mut cluster = with_module("bank", r#"{"acme":100}"#);
+    let transfer = r#"{"transfer":{"from":"acme","to":"globex","amount":30}}"#;
+    let call = ["call", "bank", transfer, "--idempotency-key=a", "--timeout=60s"];
+    cluster.conclave(0, &call).succeeds();
+
+    // Between the result and the receipt the command prints a note, at which a full pipe holds it.
+    let (mut reader, writer) = std::io::pipe().unwrap();
+    let (mut filler, filling_bytes) = (writer.try_clone().unwrap(), 4 << 20);
+    std::thread::spawn(move || filler.write_all(&vec![0; filling_bytes]));
+    let mut command = Command::new(binaries::conclave());
+    command.arg("--home").arg(cluster.client_home(0)).args(call).arg("--receipt=-").stderr(writer);
+    let mut again = Running::start(&mut command, cluster.scratch("receipt"));
+    again.blocks_on_pipe();
+    cluster.stop_all();
+    reader.read_exact(&mut vec![0; filling_bytes]).unwrap();
+    cluster.start_all();
+
+    assert_eq!(again.ends(), Some(0));
+    sh(&cluster, "conclave receipt verify receipt --genesis net/genesis.toml").succeeds();
 }
 
 #[test]

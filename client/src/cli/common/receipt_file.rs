@@ -3,7 +3,7 @@
 use clap::Args;
 use conclave_client_lib::browse::{Browser, ReceiptVersion};
 use conclave_client_lib::client::{Client, Committed};
-use conclave_client_lib::for_cli::BEFORE_VERSION_3;
+use conclave_client_lib::for_cli::{BEFORE_VERSION_3, retry_unavailable};
 use conclave_config::ExitCode;
 use conclave_config::program::streams::Destination;
 use conclave_consensus::clients::receipt::{AnyReceipt, CertifiedReceipt, Receipt};
@@ -149,7 +149,9 @@ impl ReceiptFile {
             return Ok(None);
         }
         self.row = None;
-        let fetched = Browser::open(client).await?.fetch_receipt(position, self.version).await?;
+        let fetch =
+            || async { Browser::open(client).await?.fetch_receipt(position, self.version).await };
+        let fetched = retry_unavailable(client, fetch).await?;
         Ok(Some(self.version.text(&fetched.receipt, client).into_bytes()))
     }
 
