@@ -688,6 +688,11 @@ impl<E: Simulated> World<E> {
             + if E::PROTOCOL.rotates() { self.junk_ms() } else { 0 };
         let [small_ms, bound_ms] = [false, true]
             .map(|large| base_ms + self.slow.as_ref().map_or(0, |it| it.added_ms(large)));
+        let all_answered_by = healed + bound_ms * 20 * 1000;
+        // `END` is for runs that no bound ends, and must not cut short one that keeps its bounds.
+        if self.content_at.is_none() && self.changes_are_over() {
+            self.end = self.end.max(all_answered_by);
+        }
         self.watch_timeouts();
         self.watch_slow_links(healed);
         self.watch_changes(healed, (bound_ms + CATCH_UP_MS + self.ahead_ms) * 1000);
@@ -729,7 +734,7 @@ impl<E: Simulated> World<E> {
             {
                 self.report_waiters("catching up", "a correct replica stays behind or silent");
             }
-            None if now > healed + (bound_ms * 20) * 1000 && self.changes_are_over() => {
+            None if now > all_answered_by && self.changes_are_over() => {
                 self.report_waiters("liveness", "clients never get all their answers");
             }
             Some(_) | None => {}
