@@ -81,12 +81,14 @@ impl Client {
         result
     }
 
-    /// The answer to an earlier request; `None` if it is only the word of a replica that may lie.
+    /// The answer to an earlier request; `None` if the block has no executed request there.
     async fn answer_at(&self, position: RequestPosition) -> Result<Option<Vec<u8>>, BrowseError> {
         let block = Browser::open(self).await?.block(position.height, position.index, 1).await?;
-        let is_trusted =
-            block.mark != Mark::Reported || !self.genesis().faults().replicas_may_lie();
-        let request = block.requests.first().filter(|it| is_trusted && it.index == position.index);
+        if block.mark == Mark::Reported && self.genesis().faults().replicas_may_lie() {
+            let why = format!("too few replicas vouch for block {}", position.height);
+            return Err(BrowseError::Unavailable(why));
+        }
+        let request = block.requests.first().filter(|it| it.index == position.index);
         let outcome = request.and_then(|it| wire::decode(&it.result, wire::FRAME_BYTES_MAX).ok());
         Ok(if let Some(Outcome::Executed(answer)) = outcome { Some(answer) } else { None })
     }
