@@ -512,14 +512,14 @@ impl Client {
     #[doc(hidden)]
     pub async fn halt(&self, why: LedgerWentBack) {
         // A client that is closed refuses all calls anyway.
-        let _ = self.tell(Command::Halt(why)).await;
+        let _ = self.send_urgent(Command::Halt(why)).await;
     }
 
     /// Reads the ledger's height, so that even a client that reads no keys notices if the ledger goes back.
     #[doc(hidden)]
     pub async fn read_height(&self) {
         // A client that is closed has nothing to notice.
-        let _ = self.tell(Command::ReadHeight).await;
+        let _ = self.send_urgent(Command::ReadHeight).await;
     }
 
     /// The prefix of all keys that this client may write; empty if it may write any key. For a client that is not
@@ -644,7 +644,7 @@ impl Client {
         let (reply, answer) = oneshot::channel();
         let order = Order { operations, writes, is_renewal: false };
         let caller = OrderCaller { writes, called, deadline: called + self.timeout, reply };
-        self.tell(Command::Order(order, caller)).await?;
+        self.enqueue(Command::Order(order, caller)).await?;
         self.outcome(answer).await
     }
 
@@ -698,7 +698,7 @@ impl Client {
         let (reply, answer) = oneshot::channel();
         let deadline = called + self.timeout;
         let command = Command::Read(Read { consistency, operations, called, deadline, reply });
-        self.commands.send(command).await.map_err(|_| ClientError::Stopped)?;
+        self.enqueue(command).await?;
         answer.await.map_err(|_| ClientError::Stopped)?
     }
 
@@ -857,11 +857,16 @@ impl Client {
 
     /// Passes a message of a [`Browser`](crate::browse::Browser) to the task that serves this client.
     pub(crate) async fn browse(&self, browse: Browse) -> Result<(), ClientError> {
-        self.tell(Command::Browse(browse)).await
+        self.send_urgent(Command::Browse(browse)).await
+    }
+
+    /// Passes a call to the task that serves this client. It takes many at once, to sign them together, and none while it is full.
+    async fn enqueue(&self, command: Command) -> Result<(), ClientError> {
+        self.commands.send(command).await.map_err(|_| ClientError::Stopped)
     }
 
     /// Passes a command to the task that serves this client, ahead of the transactions that wait.
-    pub(crate) async fn tell(&self, command: Command) -> Result<(), ClientError> {
+    pub(crate) async fn send_urgent(&self, command: Command) -> Result<(), ClientError> {
         self.urgent.send(command).await.map_err(|_| ClientError::Stopped)
     }
 

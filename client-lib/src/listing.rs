@@ -266,7 +266,7 @@ impl Client {
         let (reply, answer) = oneshot::channel();
         let (deadline, _permit) = (called + self.timeout(), self.page_permit().await?);
         let read = PageRead { query, freshness, called, deadline, reply, _permit };
-        self.tell(Command::Page(read)).await?;
+        self.send_urgent(Command::Page(read)).await?;
         answer.await.map_err(|_| ClientError::Stopped)?
     }
 

@@ -10,13 +10,16 @@ use std::fs;
 /// Puts that are started together.
 const PUTS: usize = 20;
 
-/// Writes the keys `k/0` and so on through one client. Returns their receipts.
-fn put_together(cluster: &Cluster) -> Vec<Value> {
+/// Writes the keys `k/0` and so on through one client, whose session is open already if it `opens_first`. Returns their receipts.
+fn put_together(cluster: &Cluster, opens_first: bool) -> Vec<Value> {
     block_on(async {
         let home = ClientHome::load(cluster.client_home(1)).expect("a home");
         let client = Client::connect(home).expect("a client").with_timeout(wait::DEADLINE);
         client.catch_up().await;
-        // They wait for the session to open, so they gather however fast the machine is.
+        if opens_first {
+            client.put(b"first", b"v").await.expect("written");
+        }
+        // They run on the client's thread, so they gather however fast the machine is.
         let mut puts = tokio::task::JoinSet::new();
         for number in 0..PUTS {
             let client = client.clone();
@@ -47,7 +50,7 @@ fn audit(cluster: &Cluster, lines: &str) -> command::Outcome {
 fn bundled_requests_have_receipts_and_pass_an_audit() {
     let mut cluster = Cluster::start();
     cluster.wait_owned();
-    let receipts = put_together(&cluster);
+    let receipts = put_together(&cluster, false);
     assert_eq!(receipts.len(), PUTS);
     for receipt in &receipts {
         assert_eq!(receipt["format"], "conclave receipt, version 2");
@@ -74,9 +77,18 @@ fn bundled_requests_have_receipts_and_pass_an_audit() {
 }
 
 #[test]
+fn callers_share_a_signature_in_a_session_that_is_open() {
+    let cluster = Cluster::start();
+    cluster.wait_owned();
+    let receipts = put_together(&cluster, true);
+    let counts = Vec::from_iter(receipts.iter().map(|it| it["bundle"]["path"]["count"].as_u64()));
+    assert_eq!(counts, [Some(PUTS as u64); PUTS]);
+}
+
+#[test]
 fn before_the_switch_concurrent_callers_get_receipts_of_version_1() {
     let cluster = Cluster::start_with(&Setup::default().unswitched());
-    let receipts = put_together(&cluster);
+    let receipts = put_together(&cluster, false);
     assert_eq!(receipts.len(), PUTS);
     assert!(receipts.iter().all(|receipt| receipt["format"] == "conclave receipt, version 1"));
 }

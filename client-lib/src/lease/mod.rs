@@ -182,7 +182,7 @@ impl Client {
             tokio::select! {
                 _ = rounds.tick() => {
                     let survey = Survey { operations: query.operations(), replies: sender.clone() };
-                    self.tell(Command::Survey(survey)).await?;
+                    self.send_urgent(Command::Survey(survey)).await?;
                 }
                 Some((replica, state)) = replies.recv() => {
                     if own.are_met_by([replica]) {

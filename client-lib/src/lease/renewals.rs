@@ -90,7 +90,7 @@ impl Client {
         // A renewal may run twice, so the driver can treat it like a read and repeat it in another session.
         let order = Order { operations, writes: false, is_renewal: true };
         let caller = OrderCaller { writes: false, called, deadline, reply };
-        self.tell(Command::Order(order, caller)).await?;
+        self.send_urgent(Command::Order(order, caller)).await?;
         let proven = self.outcome(proven).await?;
         let Called { response, revision, .. } = Called::new(proven, false)?;
         let Response::Lease(LeaseResponse::Renewed(outcomes)) = response else {
