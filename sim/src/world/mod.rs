@@ -70,7 +70,7 @@ const PATIENCE: u64 = 8;
 /// The same where replicas prune: one that the others need may first have to find out that its blocks do not come.
 const PRUNING_PATIENCE: u64 = 5;
 
-/// The longest time for which a run goes on after its faults, beside what slow links need. Microseconds.
+/// The longest time for which a run goes on after its faults, unless slow links or its liveness bound need more. Microseconds.
 const END: u64 = 120_000_000;
 
 /// Longest time that a story goes on after the plan's faults have ended, microseconds.
