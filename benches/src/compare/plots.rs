@@ -62,7 +62,10 @@ fn by_size(samples: &[Sample]) -> Vec<(f64, f64)> {
         keys += puts;
         (keys - puts / 2.0, puts / group.iter().map(|it| it.duration_s).sum::<f64>())
     };
-    samples.chunks(samples.len().div_ceil(POINTS_MAX).max(1)).map(point).collect()
+    // Groups of a fixed size could leave a single run for the last point, whose noise would look like a trend.
+    let groups = samples.len().min(POINTS_MAX);
+    let start = |group: usize| group * samples.len() / groups;
+    (0..groups).map(|group| &samples[start(group)..start(group + 1)]).map(point).collect()
 }
 
 fn replicas(figures: &Figures) -> Option<String> {
@@ -112,5 +115,12 @@ mod tests {
             (points.len(), &points[..2]),
             (POINTS_MAX, &[(200.0, 100.0), (600.0, 100.0)][..])
         );
+    }
+
+    #[test]
+    fn the_last_run_gets_no_point_of_its_own() {
+        let run = |operations| Sample { operations, duration_s: 1.0, ..Sample::default() };
+        let runs: Vec<_> = (0..70).map(|_| run(100)).chain([run(600)]).collect();
+        assert_eq!(by_size(&runs).last(), Some(&(7100.0, 200.0)));
     }
 }
