@@ -9,6 +9,7 @@ use conclave_consensus::common::version::ClusterVersion;
 pub(super) const VERSION: ClusterVersion = ClusterVersion::NEWEST;
 
 pub(super) fn rotate_key(world: &mut World, index: usize) {
+    wake_idle_clients(world);
     let member = &mut world.members[index];
     member.server.run("conclave-node next-key --home replica; cp replica/next-key.join exchange");
     update_own_replicas(member);
@@ -65,6 +66,7 @@ pub(super) fn expel(world: &mut World, proposer: usize) {
 
 /// Replaces a replica whose home is gone by a new one at the same address.
 pub(super) fn replace(world: &mut World, index: usize) {
+    wake_idle_clients(world);
     let id = world.next_id();
     let member = &mut world.members[index];
     let old = std::mem::replace(&mut member.id, id);
@@ -76,6 +78,17 @@ pub(super) fn replace(world: &mut World, index: usize) {
 /// Saves the members file from which a new home is made.
 pub(super) fn publish(world: &World, index: usize) {
     world.organization(index).owner("members --save exchange/members.json");
+}
+
+/// Lets the homes that no load uses learn the present members. With Raft, a client that is idle while every replica gets
+/// another key can trust none of them (`docs/operate/members.md`).
+fn wake_idle_clients(world: &World) {
+    if !world.faults.replicas_may_lie() {
+        for member in &world.members {
+            member.organization.owner("members --current");
+            member.organization.long_command("client", "members --current").succeeds();
+        }
+    }
 }
 
 fn start_joiner(member: &mut Member, owner: &str) {
