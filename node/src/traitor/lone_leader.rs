@@ -5,17 +5,23 @@
 
 use crate::server::{EngineStart, LostJournal, Recovered, Recovery};
 use conclave_consensus::agreement::engine::{
-    Committed, DecodeContext, Effect, Engine, EngineStatus, Input, Record, Reject,
+    Committed, DecodeContext, Effect, Engine, EngineStatus, HeaderLookup, Input, Record, Reject,
+    SlotStep, ViewStep,
 };
+use conclave_consensus::agreement::links::Links;
+use conclave_consensus::agreement::lost_journals::{EchoOrder, EchoRefusal, EchoState};
 use conclave_consensus::agreement::raft::BASE_EPOCH;
 use conclave_consensus::agreement::raft::message::Message;
 use conclave_consensus::agreement::raft::{Raft, RaftConfig};
 use conclave_consensus::common::configuration::Configuration;
-use conclave_consensus::common::membership::Membership;
-use conclave_consensus::common::types::Epoch;
-use conclave_consensus::common::types::ReplicaId;
+use conclave_consensus::common::in_flight::Payload;
+use conclave_consensus::common::membership::{Member, Membership};
+use conclave_consensus::common::message::EpochEnd;
+use conclave_consensus::common::types::{ClientId, Epoch, ReplicaId, Sequence, SessionId};
+use conclave_consensus::common::version::Consent;
 use conclave_consensus::common::wire;
 use conclave_crypto::versions::{Capability, Feature};
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
@@ -54,6 +60,7 @@ fn recover(from: Recovery) -> Recovered<LoneLeader> {
     Ok((LoneLeader { raft, membership }, effects))
 }
 
+#[deny(clippy::missing_trait_methods, reason = "a default would hide the inner engine's method")]
 impl Engine for LoneLeader {
     type Message = Message;
     type Progress = ();
@@ -65,6 +72,18 @@ impl Engine for LoneLeader {
         } else {
             self.raft.handle(input)
         }
+    }
+
+    fn observe_links(&mut self, links: &dyn Links) {
+        self.raft.observe_links(links);
+    }
+
+    fn compare_headers(&mut self, header_at: &HeaderLookup<'_>) {
+        self.raft.compare_headers(header_at);
+    }
+
+    fn abandon_session(&mut self, client: ClientId, session: SessionId) {
+        self.raft.abandon_session(client, session);
     }
 
     fn decode(
@@ -102,6 +121,70 @@ impl Engine for LoneLeader {
     fn status(&self) -> EngineStatus {
         let honest = self.raft.status();
         EngineStatus { view: honest.view + TERMS_AHEAD, ..honest }
+    }
+
+    fn order_echo(&mut self, order: &EchoOrder) -> Result<EchoState, EchoRefusal> {
+        self.raft.order_echo(order)
+    }
+
+    fn payloads(message: &Message) -> Vec<Payload> {
+        Raft::payloads(message)
+    }
+
+    fn slot_step(message: &Message) -> Option<SlotStep> {
+        Raft::slot_step(message)
+    }
+
+    fn view_step(message: &Message) -> Option<ViewStep> {
+        Raft::view_step(message)
+    }
+
+    fn no_blocks(after: Sequence) -> Option<Message> {
+        Raft::no_blocks(after)
+    }
+
+    fn epoch_end_record(end: &EpochEnd) -> Option<Record> {
+        Raft::epoch_end_record(end)
+    }
+
+    fn epoch_ended(end: EpochEnd) -> Option<Message> {
+        Raft::epoch_ended(end)
+    }
+
+    fn peers(&self) -> Vec<Member> {
+        self.membership.members.clone()
+    }
+
+    fn consents(&self) -> Vec<Consent> {
+        self.raft.consents()
+    }
+
+    fn is_ready_to_vote(&self) -> bool {
+        self.raft.is_ready_to_vote()
+    }
+
+    fn learned_timeout_ms(&self) -> Option<u64> {
+        self.raft.learned_timeout_ms()
+    }
+
+    fn buffered(&self) -> usize {
+        self.raft.buffered()
+    }
+
+    fn height_of(&self, peer: ReplicaId) -> Option<Sequence> {
+        self.raft.height_of(peer)
+    }
+
+    fn rejoining_peers(&self) -> BTreeSet<ReplicaId> {
+        self.raft.rejoining_peers()
+    }
+
+    fn peers_that_lost_entries(&self) -> BTreeSet<ReplicaId> {
+        self.raft.peers_that_lost_entries()
+    }
+
+    fn lease_until_ms(&self) -> u64 {
+        self.raft.lease_until_ms()
     }
 
     fn decode_context(&self) -> DecodeContext<()> {

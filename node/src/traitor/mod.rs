@@ -25,12 +25,17 @@ use crate::runtime::feeds::TAMPER;
 use crate::server::{EngineStart, LostJournal, Recovered, Recovery};
 use conclave_consensus::agreement::byzantine::rejoin_marker;
 use conclave_consensus::agreement::engine::{
-    After, Committed, DecodeContext, Effect, Engine, EngineStatus, Input, Record, Reject, To,
+    After, Committed, DecodeContext, Effect, Engine, EngineStatus, HeaderLookup, Input, Record,
+    Reject, SlotStep, To, ViewStep,
 };
+use conclave_consensus::agreement::links::Links;
+use conclave_consensus::agreement::lost_journals::{EchoOrder, EchoRefusal, EchoState};
 use conclave_consensus::agreement::pbft::Pbft;
 use conclave_consensus::agreement::pbft::message::Message;
+use conclave_consensus::common::in_flight::Payload;
 use conclave_consensus::common::membership::{Member, Membership};
-use conclave_consensus::common::types::ReplicaId;
+use conclave_consensus::common::message::EpochEnd;
+use conclave_consensus::common::types::{ClientId, ReplicaId, Sequence, SessionId};
 use conclave_consensus::common::version::Consent;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::versions::{Capability, Feature};
@@ -49,6 +54,12 @@ pub enum TraitorMessage<M = Message> {
     Message(M),
     /// Any bytes, which need not be a message.
     Raw(Arc<Vec<u8>>),
+}
+
+impl<M> TraitorMessage<M> {
+    fn decoded(&self) -> Option<&M> {
+        if let Self::Message(message) = self { Some(message) } else { None }
+    }
 }
 
 /// The decision on a message that the honest half wants to send to one replica.
@@ -232,6 +243,7 @@ impl<E: Honest> fmt::Display for Traitor<E> {
     }
 }
 
+#[deny(clippy::missing_trait_methods, reason = "a default would hide the inner engine's method")]
 impl<E: Honest> Engine for Traitor<E> {
     type Message = TraitorMessage<E::Message>;
     type Progress = E::Progress;
@@ -255,6 +267,18 @@ impl<E: Honest> Engine for Traitor<E> {
         out
     }
 
+    fn observe_links(&mut self, links: &dyn Links) {
+        self.honest.observe_links(links);
+    }
+
+    fn compare_headers(&mut self, header_at: &HeaderLookup<'_>) {
+        self.honest.compare_headers(header_at);
+    }
+
+    fn abandon_session(&mut self, client: ClientId, session: SessionId) {
+        self.honest.abandon_session(client, session);
+    }
+
     fn decode(
         decode_context: &DecodeContext<E::Progress>,
         from: ReplicaId,
@@ -271,17 +295,11 @@ impl<E: Honest> Engine for Traitor<E> {
     }
 
     fn capability(message: &Self::Message) -> Option<Capability> {
-        match message {
-            TraitorMessage::Message(message) => E::capability(message),
-            TraitorMessage::Raw(_) => None,
-        }
+        E::capability(message.decoded()?)
     }
 
     fn feature(message: &Self::Message) -> Option<Feature> {
-        match message {
-            TraitorMessage::Message(message) => E::feature(message),
-            TraitorMessage::Raw(_) => None,
-        }
+        E::feature(message.decoded()?)
     }
 
     fn bulky(message: &Self::Message) -> bool {
@@ -313,6 +331,58 @@ impl<E: Honest> Engine for Traitor<E> {
 
     fn status(&self) -> EngineStatus {
         self.honest.status()
+    }
+
+    fn order_echo(&mut self, order: &EchoOrder) -> Result<EchoState, EchoRefusal> {
+        self.honest.order_echo(order)
+    }
+
+    fn payloads(message: &Self::Message) -> Vec<Payload> {
+        message.decoded().map_or_else(Vec::new, E::payloads)
+    }
+
+    fn slot_step(message: &Self::Message) -> Option<SlotStep> {
+        E::slot_step(message.decoded()?)
+    }
+
+    fn view_step(message: &Self::Message) -> Option<ViewStep> {
+        E::view_step(message.decoded()?)
+    }
+
+    fn no_blocks(after: Sequence) -> Option<Self::Message> {
+        E::no_blocks(after).map(TraitorMessage::Message)
+    }
+
+    fn epoch_end_record(end: &EpochEnd) -> Option<Record> {
+        E::epoch_end_record(end)
+    }
+
+    fn epoch_ended(end: EpochEnd) -> Option<Self::Message> {
+        E::epoch_ended(end).map(TraitorMessage::Message)
+    }
+
+    fn learned_timeout_ms(&self) -> Option<u64> {
+        self.honest.learned_timeout_ms()
+    }
+
+    fn buffered(&self) -> usize {
+        self.honest.buffered()
+    }
+
+    fn height_of(&self, peer: ReplicaId) -> Option<Sequence> {
+        self.honest.height_of(peer)
+    }
+
+    fn rejoining_peers(&self) -> BTreeSet<ReplicaId> {
+        self.honest.rejoining_peers()
+    }
+
+    fn peers_that_lost_entries(&self) -> BTreeSet<ReplicaId> {
+        self.honest.peers_that_lost_entries()
+    }
+
+    fn lease_until_ms(&self) -> u64 {
+        self.honest.lease_until_ms()
     }
 
     fn decode_context(&self) -> DecodeContext<E::Progress> {

@@ -6,17 +6,19 @@
 
 use conclave_consensus::agreement::engine::{
     After, Committed, DecodeContext, Effect, Engine, EngineStatus, HeaderLookup, Input, Record,
-    Reject,
+    Reject, SlotStep, ViewStep,
 };
 use conclave_consensus::agreement::links::Links;
 use conclave_consensus::agreement::lost_journals::{EchoOrder, EchoRefusal, EchoState};
 use conclave_consensus::agreement::replica::JournalWrite;
+use conclave_consensus::common::in_flight::Payload;
 use conclave_consensus::common::membership::{Member, Membership};
-use conclave_consensus::common::types::{ClientId, ReplicaId, SessionId};
+use conclave_consensus::common::message::EpochEnd;
+use conclave_consensus::common::types::{ClientId, ReplicaId, Sequence, SessionId};
 use conclave_consensus::common::version::Consent;
-use conclave_crypto::versions::Capability;
+use conclave_crypto::versions::{Capability, Feature};
 use parking_lot::{Mutex, MutexGuard};
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::fmt;
 use std::sync::Arc;
 
@@ -101,6 +103,7 @@ impl<E> Counted<E> {
     }
 }
 
+#[deny(clippy::missing_trait_methods, reason = "a default would hide the inner engine's method")]
 impl<E: Engine> Engine for Counted<E> {
     type Message = E::Message;
     type Progress = E::Progress;
@@ -173,6 +176,54 @@ impl<E: Engine> Engine for Counted<E> {
 
     fn lease_until_ms(&self) -> u64 {
         self.engine.lease_until_ms()
+    }
+
+    fn payloads(message: &E::Message) -> Vec<Payload> {
+        E::payloads(message)
+    }
+
+    fn feature(message: &E::Message) -> Option<Feature> {
+        E::feature(message)
+    }
+
+    fn slot_step(message: &E::Message) -> Option<SlotStep> {
+        E::slot_step(message)
+    }
+
+    fn view_step(message: &E::Message) -> Option<ViewStep> {
+        E::view_step(message)
+    }
+
+    fn no_blocks(after: Sequence) -> Option<E::Message> {
+        E::no_blocks(after)
+    }
+
+    fn epoch_end_record(end: &EpochEnd) -> Option<Record> {
+        E::epoch_end_record(end)
+    }
+
+    fn epoch_ended(end: EpochEnd) -> Option<E::Message> {
+        E::epoch_ended(end)
+    }
+
+    fn learned_timeout_ms(&self) -> Option<u64> {
+        self.engine.learned_timeout_ms()
+    }
+
+    fn buffered(&self) -> usize {
+        self.engine.buffered()
+    }
+
+    fn height_of(&self, peer: ReplicaId) -> Option<Sequence> {
+        self.engine.height_of(peer)
+    }
+
+    fn rejoining_peers(&self) -> BTreeSet<ReplicaId> {
+        self.engine.rejoining_peers()
+    }
+
+    fn peers_that_lost_entries(&self) -> BTreeSet<ReplicaId> {
+        self.engine.peers_that_lost_entries()
     }
 
     fn decode_context(&self) -> DecodeContext<E::Progress> {

@@ -28,13 +28,14 @@ use super::election::Manner;
 use super::message::{Message as Core, Position};
 use super::{Raft, RaftConfig, RecoverError};
 use crate::agreement::engine::{
-    Committed, DecodeContext, Effect, Engine, EngineStatus, Input, JournalKey, Record, Reject,
-    ReplicaRole, SlotStep, ViewStep,
+    Committed, DecodeContext, Effect, Engine, EngineStatus, HeaderLookup, Input, JournalKey,
+    Record, Reject, ReplicaRole, SlotStep, ViewStep,
 };
 use crate::agreement::links::Links;
+use crate::agreement::lost_journals::{EchoOrder, EchoRefusal, EchoState};
 use crate::common::in_flight::Payload;
 use crate::common::membership::{Member, Membership};
-use crate::common::message::LedgerTip;
+use crate::common::message::{EpochEnd, LedgerTip};
 use crate::common::types::{ClientId, ReplicaId, Sequence, SessionId, Term, Timestamp};
 use crate::common::version::Consent;
 use conclave_crypto::versions::{Capability, Feature};
@@ -128,6 +129,7 @@ fn is_of_an_election(message: &Core) -> bool {
     )
 }
 
+#[deny(clippy::missing_trait_methods, reason = "a default would hide the inner engine's method")]
 impl Engine for Family {
     type Message = Message;
     type Progress = ();
@@ -152,6 +154,10 @@ impl Engine for Family {
 
     fn abandon_session(&mut self, client: ClientId, session: SessionId) {
         self.raft.abandon_session(client, session);
+    }
+
+    fn compare_headers(&mut self, header_at: &HeaderLookup<'_>) {
+        self.raft.compare_headers(header_at);
     }
 
     fn decode(
@@ -255,6 +261,26 @@ impl Engine for Family {
 
     fn lease_until_ms(&self) -> u64 {
         self.raft.lease_until_ms()
+    }
+
+    fn order_echo(&mut self, order: &EchoOrder) -> Result<EchoState, EchoRefusal> {
+        self.raft.order_echo(order)
+    }
+
+    fn epoch_end_record(end: &EpochEnd) -> Option<Record> {
+        Raft::epoch_end_record(end)
+    }
+
+    fn epoch_ended(end: EpochEnd) -> Option<Message> {
+        Raft::epoch_ended(end).map(Message::Raft)
+    }
+
+    fn buffered(&self) -> usize {
+        self.raft.buffered()
+    }
+
+    fn rejoining_peers(&self) -> BTreeSet<ReplicaId> {
+        self.raft.rejoining_peers()
     }
 
     fn decode_context(&self) -> DecodeContext<()> {
