@@ -12,6 +12,7 @@ use super::reclaiming::file_bytes;
 use crate::planted::mistake;
 use conclave_consensus::execution::storage::{Table, Write, WriteBatch};
 use fastbloom::AtomicBloomFilter;
+use std::hash::{BuildHasher as _, RandomState};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::thread::{self, JoinHandle};
@@ -19,6 +20,9 @@ use std::thread::{self, JoinHandle};
 /// With 16 MiB and four hashes, the false positive rate is one in 200 at ten million keys, and one in four at forty million.
 const BITS: usize = 128 << 20;
 const HASHES: u32 = 4;
+
+/// The filter has so many parts, each allocated with its first key. Allocating all would take a quarter of a replica's start.
+const SHARDS: usize = 1024;
 
 /// Looking for a new key in RocksDB takes about as long as reading so many bytes of the store in order.
 const BYTES_PER_MISS: u64 = 4 << 10;
@@ -34,17 +38,22 @@ pub(super) struct KeyFilter {
 }
 
 struct Shared {
-    filter: AtomicBloomFilter,
+    filter: ShardedFilter,
     /// Whether the filter also has the keys that were there at the start.
     is_complete: AtomicBool,
     is_dropped: AtomicBool,
+}
+
+struct ShardedFilter {
+    hasher: RandomState,
+    shards: Vec<OnceLock<AtomicBloomFilter>>,
 }
 
 impl KeyFilter {
     /// Begins with a ledger that was just opened, and that only this process writes.
     pub(super) fn of(db: &Arc<Database>) -> Self {
         let shared = Shared {
-            filter: AtomicBloomFilter::with_num_bits(BITS).hashes(HASHES),
+            filter: ShardedFilter::new(),
             is_complete: mistake("older-keys-unknown").into(),
             is_dropped: false.into(),
         };
@@ -105,6 +114,24 @@ impl Shared {
     }
 }
 
+/// The low bits of a key's hash choose its shard, and a shard places it by the high ones.
+impl ShardedFilter {
+    fn new() -> Self {
+        Self { hasher: RandomState::new(), shards: (0..SHARDS).map(|_| OnceLock::new()).collect() }
+    }
+
+    fn insert(&self, key: &[u8]) {
+        let hash = self.hasher.hash_one(key);
+        let empty = || AtomicBloomFilter::with_num_bits(BITS / SHARDS).hashes(HASHES);
+        self.shards[hash as usize % SHARDS].get_or_init(empty).insert_hash(hash);
+    }
+
+    fn contains(&self, key: &[u8]) -> bool {
+        let hash = self.hasher.hash_one(key);
+        self.shards[hash as usize % SHARDS].get().is_some_and(|it| it.contains_hash(hash))
+    }
+}
+
 impl Drop for KeyFilter {
     /// The database stays locked for as long as the thread has it.
     fn drop(&mut self) {
@@ -149,6 +176,18 @@ mod tests {
         while !storage.key_filter.as_ref().expect("a ledger").lacks(&u32::MAX.to_le_bytes()) {
             assert!(!has(storage, u32::MAX));
         }
+    }
+
+    #[test]
+    fn a_filter_grows_with_its_keys_and_rules_out_others() {
+        let filter = super::ShardedFilter::new();
+        let allocated = || filter.shards.iter().filter_map(|it| it.get()).count();
+        filter.insert(b"first");
+        assert_eq!(allocated(), 1);
+        let found = |keys: Range<u32>| keys.filter(|it| filter.contains(&it.to_le_bytes())).count();
+        (0..100_000_u32).for_each(|it| filter.insert(&it.to_le_bytes()));
+        assert_eq!((allocated(), found(0..100_000)), (super::SHARDS, 100_000));
+        assert!(found(100_000..200_000) < 10);
     }
 
     #[test]
