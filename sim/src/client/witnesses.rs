@@ -45,6 +45,8 @@ pub(super) enum Word {
 pub(super) struct Witnesses {
     /// The replicas that said each word, with the key that the client held for each at the time.
     said: BTreeMap<Word, BTreeSet<(u16, Option<PublicKey>)>>,
+    /// The blocks for which f+1 replicas had vouched while the client knew all of them as voters.
+    confirmed: BTreeSet<Word>,
     /// The tokens of the present reads.
     asked: BTreeSet<u64>,
     /// The keys of which one has to vouch for each result, if there are any.
@@ -89,9 +91,14 @@ impl Witnesses {
             }
             _ => Vec::new(),
         };
-        let key = voters.members().iter().find(|it| it.id.0 == from).map(|it| it.key);
+        let key = key_of(from, voters);
         for word in words {
             self.said.entry(word).or_default().insert((from, key));
+            if matches!(word, Word::Block(_))
+                && self.of(word, voters).len() > liars(voters.members().len())
+            {
+                self.confirmed.insert(word);
+            }
         }
     }
 
@@ -111,10 +118,11 @@ impl Witnesses {
             _ => liars(n) + 1,
         };
         require(fabric, (client, word), self.of(word, voters).len(), needed);
-        self.require_own(fabric, client, word);
+        self.require_own(fabric, client, word, voters);
     }
 
-    /// As [`Self::judge`] for a block, which the voters of its own epoch may vouch for too.
+    /// As [`Self::judge`] for a block, which the voters of its own epoch may vouch for too. Former and present voters never
+    /// add up, since each set may have its own liars.
     pub(super) fn judge_block(
         &self,
         fabric: &mut Fabric,
@@ -123,19 +131,25 @@ impl Witnesses {
         voters: &MemberKeys,
     ) {
         let word = Word::Block(header.hash());
-        let senders: BTreeSet<u16> =
-            self.said.get(&word).into_iter().flatten().map(|it| it.0).collect();
-        let f = liars(voters.members().len()).min(fabric.checks.roles().epochs.f(header.epoch));
-        require(fabric, (client, word), senders.len(), f + 1);
-        self.require_own(fabric, client, word);
+        if !self.confirmed.contains(&word) {
+            let members = fabric.checks.roles().epochs.voters(header.epoch).members();
+            let has_said = |member: &&Member| self.senders(word).any(|it| it.0 == member.id.0);
+            let (found, needed) =
+                (members.iter().filter(has_said).count(), liars(members.len()) + 1);
+            require(fabric, (client, word), found, needed);
+        }
+        self.require_own(fabric, client, word, voters);
     }
 
-    fn require_own(&self, fabric: &mut Fabric, client: u16, word: Word) {
-        let mut keys = self.said.get(&word).into_iter().flatten().map(|(_, key)| key);
+    fn senders(&self, word: Word) -> impl Iterator<Item = (u16, Option<PublicKey>)> {
+        self.said.get(&word).into_iter().flatten().copied()
+    }
+
+    fn require_own(&self, fabric: &mut Fabric, client: u16, word: Word, voters: &MemberKeys) {
         // A frame may come before the client knows its sender as a voter.
-        if !self.own_keys.is_empty()
-            && !keys.any(|key| key.is_none_or(|it| self.own_keys.contains(&it)))
-        {
+        let mut keys =
+            self.senders(word).filter_map(|(id, key)| key.or_else(|| key_of(id, voters)));
+        if !self.own_keys.is_empty() && !keys.any(|key| self.own_keys.contains(&key)) {
             fabric.checks.report(
                 NAME,
                 format!("c{client} accepts {word:?} without its own replica"),
@@ -163,6 +177,10 @@ fn words_of(Answer { token, found }: &Answer, voters: &MemberKeys) -> Option<Vec
     }
 }
 
+fn key_of(replica: u16, voters: &MemberKeys) -> Option<PublicKey> {
+    voters.members().iter().find(|it| it.id.0 == replica).map(|it| it.key)
+}
+
 /// Computed without the product's code.
 fn liars(voters: usize) -> usize {
     (voters - 1) / 3
@@ -172,5 +190,37 @@ fn require(fabric: &mut Fabric, (client, word): (u16, Word), found: usize, neede
     if found < needed && fabric.genesis.faults().replicas_may_lie() {
         let what = format!("c{client} accepts {word:?} from {found} replicas, and needs {needed}");
         fabric.checks.report(NAME, what, fabric.now);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::check::Checks;
+    use crate::check::testing::{block, roles};
+    use crate::keys;
+    use crate::random::Random;
+
+    /// Whether a client of the voters 0 to 3 may accept a block from these replicas.
+    fn suffice(senders: &[u16], own: Option<u16>) -> bool {
+        let (roles, header) = (roles(4, &[]), block(1, &[]).header);
+        let voters = keys::members(&roles.genesis);
+        let mut fabric = Fabric::new(roles.genesis.clone(), 1, Random::new(1), Checks::none(roles));
+        let senders = senders.iter().map(|id| (*id, key_of(*id, &voters))).collect();
+        let said = [(Word::Block(header.hash()), senders)].into();
+        let own_keys = Vec::from_iter(own.map(|id| keys::replica(id).public()));
+        Witnesses { said, own_keys, ..Witnesses::default() }.judge_block(
+            &mut fabric,
+            0,
+            &header,
+            &voters,
+        );
+        fabric.checks.violation().is_none()
+    }
+
+    #[test]
+    fn a_former_voter_is_neither_a_witness_nor_an_own_replica() {
+        assert!(suffice(&[0, 1], None) && !suffice(&[0, 9], None));
+        assert!(suffice(&[0, 2], Some(2)) && !suffice(&[0, 1, 9], Some(2)));
     }
 }

@@ -59,9 +59,14 @@ pub(crate) fn growth() -> EpochLink {
     EpochLink { certificate: certificate(&header, ROOT, 3), header, members }
 }
 
+/// The chain of a client that knows only the first four.
+pub(crate) fn founded() -> EpochChain {
+    EpochChain::of_members(Digest::ZERO, &first_four(), Faults::Byzantine).unwrap()
+}
+
 /// The chain of a client that knows of the growth.
 pub(crate) fn grown() -> EpochChain {
-    let mut chain = EpochChain::of_members(Digest::ZERO, &first_four(), Faults::Byzantine).unwrap();
+    let mut chain = founded();
     assert_eq!(chain.extend(growth()), Ok(true));
     chain
 }

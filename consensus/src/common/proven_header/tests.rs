@@ -84,3 +84,20 @@ fn a_proven_header_proves_its_ancestors_across_a_change_but_none_of_a_later_time
         assert_eq!(refusal, Err(ChainError::Parent(Sequence(52))));
     }
 }
+
+#[test]
+fn a_tally_keeps_attestations_while_the_members_stay_and_confirmations_while_the_voters_stay() {
+    let kept = |header: &BlockHeader, later: EpochChain| {
+        let mut earlier = founded().signers(header).unwrap();
+        earlier.attest(ReplicaId(0), attestation(header, 0)).unwrap();
+        earlier.confirm(ReplicaId(1));
+        let mut signers = later.signers(header).unwrap();
+        signers.take_over(earlier);
+        [0, 1].map(|id| signers.counts(ReplicaId(id)))
+    };
+    assert_eq!(kept(&early(10, 100), founded()), [true, true]);
+    assert_eq!(kept(&early(10, 100), grown()), [true, false]);
+    // The last header of an epoch may name any members, so a client that has missed the growth tallies it among the first four.
+    let last = BlockHeader { next_epoch: Epoch(2), ..late(60, 600) };
+    assert_eq!(kept(&last, grown()), [false, false]);
+}
