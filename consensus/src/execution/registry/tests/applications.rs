@@ -78,6 +78,10 @@ impl<const VERSION: u32> Application for Script<VERSION> {
         state.burn(fuel)?;
         Ok(state.range::<u64>("", None, 9)?.into_iter().map(|(key, _)| key).collect())
     }
+
+    fn check(state: &State<'_>) -> Result<(), Refused> {
+        state.get_bytes(b"forbidden")?.map_or(Ok(()), |_| Err("it has that key".into()))
+    }
 }
 
 impl Consortium {
@@ -180,6 +184,15 @@ fn a_result_lists_the_writes_which_take_one_revision() {
     assert_eq!(Row::parse(&row).unwrap().mod_revision, before.next());
     let again = outcomes(&cluster.block(None, vec![call]));
     assert!(matches!(again[0], Outcome::Duplicate { .. }));
+}
+
+#[test]
+fn a_broken_invariant_is_named_with_its_application() {
+    let mut cluster = Consortium::deployed();
+    assert_eq!(cluster.ledger.broken_invariant().unwrap(), None);
+    cluster.call(WRITER, r#"[{"Put":["forbidden",1]}]"#).unwrap();
+    let broken = cluster.ledger.broken_invariant().unwrap().unwrap();
+    assert!(broken.starts_with("script: ") && broken.ends_with("it has that key"), "{broken}");
 }
 
 #[test]

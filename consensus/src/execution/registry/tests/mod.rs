@@ -3,6 +3,7 @@
 mod anchors;
 mod applications;
 mod budgets;
+mod caps;
 mod clients;
 mod leases;
 mod newcomers;
