@@ -55,7 +55,7 @@ ENGINE ?=
 # The kubectl context of a test cluster for `make test-containers`, which otherwise starts one. It counts only on the command line.
 CONTEXT =
 
-.PHONY: help build build-all production test check test-long advisories test-containers conformance demo screenshots verify-page docs bench compare protocols slow-links fuzz sim models siege dist image tools
+.PHONY: help build build-all production test check test-long advisories test-containers conformance demo screenshots verify-page docs bench compare protocols slow-links fuzz sim seeds models siege dist image tools
 
 ## help: this list
 help:
@@ -89,7 +89,7 @@ test:
 check:
 	.ci/gate check
 
-## test-long: the suites that take too long for CI: more sieges, seeds and planted mistakes, compatibility, the packages
+## test-long: the suites that take too long for CI: more sieges, seeds and crash points, compatibility, the packages
 test-long:
 	.ci/gate long
 
@@ -162,6 +162,10 @@ fuzz:
 sim:
 	$(CARGO) build --release --locked --workspace --bin conclave-sim --features conclave-sim/simulation,conclave-sim/jemalloc
 	exec "$(BIN)/conclave-sim" $(SIM)
+
+## seeds: renews sim/seeds.txt, the seeds that catch the planted mistakes
+seeds:
+	$(MAKE) sim SIM="mutants --renew"
 
 ## models: checks a model of Tendermint's rules exhaustively, with spin
 models:

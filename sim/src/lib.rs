@@ -19,6 +19,7 @@
 //! | [`client`]      | correct clients; [`history`] keeps what they saw                                              |
 //! | [`operators`]   | owners and admins, who change members, clients and limits                                     |
 //! | [`application`] | a user's application, its calls and its model                                                 |
+//! | [`requests`]    | one ledger under requests whose senders, rights and forms are drawn                           |
 //! | [`adversary`]   | traitors and hostile clients                                                                  |
 //! | [`story`]       | faults that wait for each other                                                               |
 //! | [`check`]       | the properties                                                                                |
@@ -46,6 +47,7 @@ pub mod node;
 pub mod operators;
 pub mod plan;
 pub mod random;
+pub mod requests;
 pub mod run;
 pub mod scenario;
 pub mod story;

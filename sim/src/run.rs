@@ -2,7 +2,8 @@
 
 use super::check::Violation;
 use super::engine::Simulated;
-use super::plan::{Options, Plan};
+use super::plan::{Options, Plan, RunKind};
+use super::requests;
 use super::world::{Outcome, World, collusion};
 use conclave_config::Protocol;
 use conclave_consensus::agreement::pbft::Pbft;
@@ -43,9 +44,12 @@ pub fn seed(seed: u64, options: &Options) -> Outcome {
 /// Runs a seed and writes what happens, a line each.
 #[must_use]
 pub fn traced(seed: u64, options: &Options, trace: Option<Box<dyn Write>>) -> Outcome {
-    match options.colluders {
-        Some(colluders) => colluding(seed, colluders, options, trace),
-        None => planned(Plan::new(seed, options), options.mistake, trace),
+    match RunKind::of(seed, options) {
+        RunKind::Requests => {
+            simulated(true, options.mistake, || requests::play(seed, options.protocol, trace))
+        }
+        RunKind::Colluders(colluders) => colluding(seed, colluders, options, trace),
+        RunKind::Cluster => planned(Plan::new(seed, options), options.mistake, trace),
     }
 }
 

@@ -7,6 +7,7 @@ mod mutants;
 mod outages;
 mod pairs;
 mod regressions;
+mod requests;
 mod scenarios;
 mod simulation;
 mod twins;

@@ -1,7 +1,8 @@
-//! Mistakes that are planted in the product: the simulator catches each within few seeds.
+//! Mistakes that are planted in the product: the simulator catches each within few seeds, also without its stored one.
 #![allow(clippy::unwrap_used, reason = "a test stops at surprises")]
 
 use conclave_sim::hunt::mutants::{median, search_all};
+use conclave_sim::hunt::stored_seeds::StoredSeeds;
 use conclave_sim::mistakes::{self, Mistake};
 
 /// Seeds for each mistake at most.
@@ -14,7 +15,7 @@ const MEDIAN_MAX: u64 = 500;
 fn every_seeded_mistake_is_caught() {
     let jobs = std::thread::available_parallelism().map_or(1, usize::from);
     let all: Vec<&'static Mistake> = mistakes::all().collect();
-    let found = search_all(&all, SEEDS_MAX, jobs, &|_| ());
+    let found = search_all(&all, &StoredSeeds::default(), SEEDS_MAX, jobs, &|_| ());
     assert_eq!(found.len(), all.len());
     let survivors: Vec<&str> =
         found.iter().filter(|it| it.caught.is_none()).map(|it| it.mistake.name).collect();

@@ -3,7 +3,7 @@
 use clap::ValueEnum;
 use conclave_config::Protocol;
 use conclave_sim::plan::short::Length;
-use conclave_sim::plan::{Fault, Feature, Options, Plan};
+use conclave_sim::plan::{Fault, Feature, Options, Plan, RunKind};
 use std::collections::BTreeSet;
 
 const SEEDS: u64 = 1_000;
@@ -48,7 +48,8 @@ fn every_pair_of_features_occurs_in_the_first_thousand_seeds() {
         let all = Feature::value_variants().iter().map(named).chain(PARTS.iter().map(named_part));
         let mut missing = pairs(all.filter(|(_, it)| it.occurs_with(protocol)));
         let options = Options { protocol, length: Length::Mixed, ..Options::default() };
-        for plan in (0..SEEDS).map(|seed| Plan::new(seed, &options)) {
+        let seeds = (0..SEEDS).filter(|seed| RunKind::of(*seed, &options) == RunKind::Cluster);
+        for plan in seeds.map(|seed| Plan::new(seed, &options)) {
             let features = plan.features();
             // Only the options choose a single attack. Liars that a seed draws may play several.
             let others = || features.iter().filter(|it| **it != Feature::Splicer);

@@ -1,10 +1,16 @@
-//! Seeds that once broke a property, each with its cause.
+//! Situations that once broke a property, each with its cause and a mark that shows that a run still gets there.
+//!
+//! A bug that a short search finds again is a planted mistake instead, in `sim/src/mistakes/regressions.rs`.
 
 use conclave_config::Protocol;
 use conclave_consensus::agreement::raft::family::Relative;
 use conclave_sim::plan::short::Length;
 use conclave_sim::plan::{Attackers, Options, StoryChoice, Switch};
 use conclave_sim::run;
+use conclave_sim::world::Outcome;
+
+/// The seeds that are tried if the stored one misses.
+const SEARCHED_MAX: u64 = 2_000;
 
 #[test]
 fn the_checks_see_a_block_whose_process_died_before_it_could_report_it() {
@@ -26,61 +32,34 @@ fn the_checks_see_a_block_whose_process_died_before_it_could_report_it() {
 fn an_entry_is_in_every_block_that_has_its_root() {
     // Blocks 1 and 2 hold the same two requests, and the splicer moves an entry from one to the other.
     let options = Options { story: StoryChoice::Story("forgets-twice"), ..against("splicer") };
-    assert_eq!(run::seed(4424, &options).violation, None);
+    reaching("an entry is moved to another block with the same root", 4424, &options);
+    reaching("a moved entry comes from a certified receipt", 5, &options);
 }
 
 #[test]
 fn a_stale_read_may_come_from_replicas_whose_state_roots_alone_are_wrong() {
     // In the story of split ledgers, the two wrong replicas execute a block and serve it before the others have it.
     let options = Options { story: StoryChoice::Story("split-ledgers"), ..short() };
-    for seed in [116_869_262, 131_002_030] {
-        assert_eq!(run::seed(seed, &options).violation, None, "seed {seed}");
-    }
+    reaching(
+        "only replicas with wrong state roots have the block of a stale read",
+        116_869_262,
+        &options,
+    );
 }
 
 #[test]
 fn a_rejoin_that_is_executed_after_its_epoch_has_ended_does_not_count_as_refused() {
-    // r1 enters epoch 1 before it executes the Rejoin of r3 that began it, and then ignored the next Rejoin of r3.
-    let outcome = run::seed(116_867_117, &against("void-supplier"));
-    assert_eq!(outcome.violation, None);
+    // A replica entered an epoch before it executed the Rejoin that began it, and then ignored that member's next Rejoin.
+    let outcome =
+        reaching("a Rejoin is delivered after its epoch has ended", 2, &against("void-supplier"));
     assert!(!outcome.marks.contains_key("execution refuses a Rejoin"));
-}
-
-/// The options name all features, so that a seed keeps its plan when default hunts get new ones.
-fn short() -> Options {
-    Options { length: Length::Short, plain: true, ..Options::default() }
-}
-
-fn against(attack: &str) -> Options {
-    Options { attackers: Attackers::Named(attack.to_owned()), ..short() }
-}
-
-#[test]
-fn a_primary_that_gives_up_its_own_slow_proposal_counts_towards_the_learned_timeout() {
-    // Each primary asked for a view change just before the backups' timers expired, so the timeout stayed at 16 s.
-    let options = Options { calm: true, slow_links: Switch::Always, ..against("large-forwarder") };
-    assert_eq!(run::seed(94, &options).violation, None);
 }
 
 #[test]
 fn a_primary_is_not_found_slow_for_a_backlog_that_is_long_gone() {
     // Most samples were from the backlog after the faults, and the votes on a lease completed them ten seconds later.
     let options = Options { coordination: Switch::Always, ..short() };
-    assert_eq!(run::seed(261, &options).violation, None);
-}
-
-#[test]
-fn a_proposer_that_a_liar_keeps_a_height_behind_gets_help_within_a_short_timeout() {
-    // The timeout is 100 ms, and the proposer's STATUS went out after 250 ms.
-    let options = Options { protocol: Protocol::Tendermint, calm: true, ..against("splicer") };
-    assert_eq!(run::seed(9_300_696, &options).violation, None);
-}
-
-#[test]
-fn a_proposer_that_lacks_batches_below_a_checkpoint_learns_in_time_who_has_them() {
-    // The others waited for its proposal, and sent no STATUS until their timers expired.
-    let options = Options { protocol: Protocol::Tendermint, calm: true, ..against("splicer") };
-    assert_eq!(run::seed(71_006_769, &options).violation, None);
+    reaching("a quick batch outweighs the slow samples before it", 415, &options);
 }
 
 #[test]
@@ -92,5 +71,28 @@ fn a_candidate_with_an_outdated_timeout_does_not_outbid_the_others_for_ever() {
         story: StoryChoice::Story("longer-lease"),
         ..short()
     };
-    assert_eq!(run::seed(72_001_296, &options).violation, None);
+    reaching("a candidate sits out a longer timeout than its own", 0, &options);
+}
+
+/// The first run that reaches this mark. If the given seed no longer does, others are tried. Every property must hold in all.
+fn reaching(mark: &str, seed: u64, options: &Options) -> Outcome {
+    for seed in [seed].into_iter().chain(0..SEARCHED_MAX) {
+        let (outcome, command) =
+            (run::seed(seed, options), format!("run --seed {seed}{}", options.arguments()));
+        assert_eq!(outcome.violation, None, "{command}");
+        if outcome.marks.contains_key(mark) {
+            println!("{command}: {mark}");
+            return outcome;
+        }
+    }
+    panic!("no seed reaches the mark {mark:?}");
+}
+
+/// The options name all features, so that a seed keeps its plan when default hunts get new ones.
+fn short() -> Options {
+    Options { length: Length::Short, plain: true, ..Options::default() }
+}
+
+fn against(attack: &str) -> Options {
+    Options { attackers: Attackers::Named(attack.to_owned()), ..short() }
 }

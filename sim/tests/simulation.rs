@@ -8,7 +8,7 @@ use conclave_sim::coverage::{Coverage, kinds};
 use conclave_sim::hunt::{Hunt, Until, hunt};
 use conclave_sim::operators::Wish;
 use conclave_sim::plan::short::Length;
-use conclave_sim::plan::{Attackers, Fault, Options, Plan, StoryChoice, Switch, long};
+use conclave_sim::plan::{Attackers, Fault, Options, Plan, RunKind, StoryChoice, Switch, long};
 use conclave_sim::{run, story};
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -283,17 +283,16 @@ fn one_seed_has_one_trace() {
 }
 
 /// The kinds that no simulated run has. Tests of their own modules and of real clusters cover them.
-const BEYOND_A_RUN: [&str; 7] = [
+const BEYOND_A_RUN: [&str; 6] = [
     // These belong to histories, whose index no simulated replica builds.
     "Query::Changes",
     "Query::Deleted",
     "Query::Organizations",
     // A node serves it from its files, outside the core.
     "Query::Evidence",
-    // These need 256 KiB of changes in a feed, a peer that exceeds its rate, and a block of 4 MiB.
+    // These need 256 KiB of changes in a feed, and a peer that exceeds its rate.
     "Demand::Acknowledge",
     "TransferMessage::Busy",
-    "TransferMessage::Part",
 ];
 
 /// The first seeds of a default hunt, most of which are short.
@@ -304,12 +303,18 @@ fn a_default_hunt_keeps_every_property_and_has_every_kind_of_frame_and_request()
     let kinds_of = |protocol: Algorithm| {
         let options = Options { length: Length::Mixed, ..Options::of(protocol) };
         let seeds = if protocol.relative().is_some() { DEFAULT_SEEDS / 2 } else { DEFAULT_SEEDS };
-        kinds::record(|| {
-            for seed in 0..seeds {
-                let violation = run::seed(seed, &options).violation;
-                assert_eq!(violation, None, "run --seed {seed} --protocol {protocol}");
-            }
-        })
+        let holds = |seed| {
+            assert_eq!(
+                run::seed(seed, &options).violation,
+                None,
+                "run --seed {seed} --protocol {protocol}"
+            )
+        };
+        // A kind counts only if it has passed through agreement.
+        let (alone, agreed): (Vec<_>, Vec<_>) =
+            (0..seeds).partition(|seed| RunKind::of(*seed, &options) == RunKind::Requests);
+        alone.into_iter().for_each(holds);
+        kinds::record(|| agreed.into_iter().for_each(holds))
     };
     let threads =
         Vec::from_iter(Algorithm::ALL.iter().map(|it| std::thread::spawn(move || kinds_of(*it))));

@@ -115,7 +115,9 @@ pub fn management(
 ) -> Result<(), Management> {
     let prefixes = match sender {
         Sender::Client(admin)
-            if admin.role == Role::Admin && admin.organization == client.organization =>
+            if admin.role == Role::Admin
+                && (admin.organization == client.organization
+                    || mistake!("admin-of-any-organization")) =>
         {
             if client.role == Role::Admin {
                 return Err(Management::AdminNeedsOwner);
@@ -179,5 +181,9 @@ pub fn lease(client: &ClientEntry, granters_prefix: &[u8]) -> Result<(), Refusal
 /// # Errors
 /// [`Refusal::Prefix`] if the granter could delete a key outside its prefix by revoking the lease.
 pub fn leased_key(granters_prefix: &[u8], key: &[u8]) -> Result<(), Refusal> {
-    if key.starts_with(granters_prefix) { Ok(()) } else { Err(Refusal::Prefix) }
+    if key.starts_with(granters_prefix) || mistake!("any-key-on-a-lease") {
+        Ok(())
+    } else {
+        Err(Refusal::Prefix)
+    }
 }

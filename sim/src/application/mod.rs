@@ -8,7 +8,6 @@ mod agenda;
 mod bank;
 mod calls;
 mod events;
-mod limits;
 mod model;
 mod module;
 mod probe;
@@ -53,13 +52,13 @@ type MakeCall = dyn Fn(&mut Random, &str, &[String]) -> String + Send + Sync;
 #[derive(Clone)]
 pub struct Workload {
     /// Its versions, the oldest first.
-    versions: Applications,
+    pub(crate) versions: Applications,
     /// Its newest version from another source.
     other_build: Option<Code>,
     /// The modules of its first version, if that is not native.
-    modules: Option<module::Modules>,
-    setup: Arc<MakeSetup>,
-    call: Arc<MakeCall>,
+    pub(crate) modules: Option<module::Modules>,
+    pub(crate) setup: Arc<MakeSetup>,
+    pub(crate) call: Arc<MakeCall>,
     /// Whether the application copes with any rows, so that clients may write some before its prefix is closed.
     takes_any_rows: bool,
 }

@@ -2,9 +2,9 @@
 //! with the executor.
 
 use super::events::{Expected, STREAMS, Streams};
-use super::limits::Limits;
 use super::module::Modules;
 use super::{EVENTS, PREFIX, Workload};
+use crate::check::entries::ClientEntries;
 use crate::check::store::Broken;
 use conclave_application::host::{
     Code, Environment, Fault, Function, Invocation, Report, Rows, Visitor,
@@ -38,7 +38,7 @@ pub const RESULTS: &str = "calls have the model's results";
 pub const ROWS: &str = "only the application changes its rows";
 
 /// A block with its results.
-pub(super) type Block<'a> = (&'a BlockHeader, &'a Batch, &'a [BlockResult]);
+pub(crate) type Block<'a> = (&'a BlockHeader, &'a Batch, &'a [BlockResult]);
 
 /// The application's state after the highest block that a sound replica executed.
 pub struct Model {
@@ -52,9 +52,9 @@ pub struct Model {
     in_force: Option<Code>,
     is_module: bool,
     is_suspended: bool,
-    /// Whether the prefix of the events is closed, and whether a client has written there before.
+    /// Whether the prefix of the events is closed, and the keys that clients have left there before.
     has_events: bool,
-    has_planted_event: bool,
+    planted_events: BTreeSet<Vec<u8>>,
     streams: Streams,
     /// The events of the last run, until its result is compared.
     expected_events: Option<Expected>,
@@ -65,12 +65,11 @@ pub struct Model {
     /// Whether the application was deployed, suspended or resumed since somebody last asked.
     has_news: bool,
     organizations: BTreeSet<String>,
-    added_clients: BTreeMap<ClientId, ClientEntry>,
-    limits: Limits,
+    clients: ClientEntries,
     proposals: BTreeMap<Digest, Motion>,
     /// The digest of each version that has run with one.
     digests: BTreeMap<u32, Digest>,
-    /// The first call with each idempotency key of each organization, and its input. No run lasts until one is forgotten.
+    /// The first call with each idempotency key of each organization, and its input. No run uses a key for a whole day.
     keyed_calls: BTreeMap<(String, String), (RequestPosition, String)>,
 }
 
@@ -84,7 +83,7 @@ struct Usage<'a> {
 }
 
 impl Model {
-    pub(super) fn new(workload: &Workload, organizations: &[String], seed: u64) -> Self {
+    pub(crate) fn new(workload: &Workload, organizations: &[String], seed: u64) -> Self {
         Self {
             versions: workload.versions.clone(),
             height: Sequence(0),
@@ -96,15 +95,14 @@ impl Model {
             is_module: false,
             is_suspended: false,
             has_events: false,
-            has_planted_event: false,
+            planted_events: BTreeSet::new(),
             streams: Streams::new(seed),
             expected_events: None,
             fuel: BTreeMap::new(),
             configurations: BTreeMap::new(),
             has_news: false,
             organizations: organizations.iter().cloned().collect(),
-            added_clients: BTreeMap::new(),
-            limits: Limits::default(),
+            clients: ClientEntries::default(),
             proposals: BTreeMap::new(),
             digests: BTreeMap::new(),
             keyed_calls: BTreeMap::new(),
@@ -133,7 +131,7 @@ impl Model {
     }
 
     /// Executes a block, if it is the next one.
-    pub(super) fn execute(&mut self, block: Block<'_>, genesis: &Genesis) -> Result<(), Broken> {
+    pub(crate) fn execute(&mut self, block: Block<'_>, genesis: &Genesis) -> Result<(), Broken> {
         let (header, batch, results) = block;
         if header.height <= self.height {
             return Ok(());
@@ -170,10 +168,10 @@ impl Model {
         usage: &mut Usage<'_>,
     ) -> Result<(), Broken> {
         let Ok(decoded) = wire::decode(outcome, wire::FRAME_BYTES_MAX) else { return Ok(()) };
-        self.limits.judge(request, &decoded).map_err(|what| (RESULTS, what))?;
         let (Some(operations), Outcome::Executed(result)) = (request.operations(), decoded) else {
             return Ok(());
         };
+        self.clients.follow(request, &result);
         if let Some(call) = Request::decode(operations) {
             let found = Answer::decode(&result);
             // The model does not know when exactly the results of a block are too large.
@@ -184,12 +182,10 @@ impl Model {
                 .then(|| self.call(call, request.key().client, usage));
             return self.compare(&call, found, expected, usage);
         }
-        let operation = match extended::Operation::decode(operations) {
-            Some(extended::Operation::AddLimitedClient(client)) => Some(client.unlimited()),
-            _ => Operation::decode(operations),
-        };
+        let operation = Operation::decode(operations);
+        let is_recovery = matches!(operation, Some(Operation::Recover(_)));
         if let Some((operation, reply)) = operation.zip(Reply::decode(&result))
-            && !matches!(operation, Operation::Recover(_))
+            && !is_recovery
         {
             return self.govern(request.digest(), operation, reply, usage);
         }
@@ -209,9 +205,14 @@ impl Model {
             if key.starts_with(EVENTS.as_bytes()) && self.has_events {
                 return Err((ROWS, format!("a client plants {}", key.escape_ascii())));
             }
-            self.has_planted_event |= key.starts_with(EVENTS.as_bytes());
+            if key.starts_with(EVENTS.as_bytes()) && change != KeyChange::Delete {
+                self.planted_events.insert(key.clone());
+            } else {
+                self.planted_events.remove(&key);
+            }
             let Some(own) = key.strip_prefix(PREFIX.as_bytes()) else { continue };
-            if self.is_closed {
+            // A prefix is reserved so that a recovery can fill it.
+            if self.is_closed && !(is_recovery && self.in_force.is_none()) {
                 return Err((ROWS, format!("a client changes {}", key.escape_ascii())));
             }
             match change {
@@ -223,9 +224,7 @@ impl Model {
     }
 
     fn call(&mut self, call: Request<'_>, key: ClientId, usage: &mut Usage<'_>) -> Answer {
-        let founding = usage.genesis.clients.iter().find(|client| client.key == key);
-        let client =
-            self.added_clients.get(&key).or(founding).expect("the client of a call").clone();
+        let client = self.clients.get(key, usage.genesis).expect("the client of a call");
         let used = self.fuel.get(&client.organization).copied().unwrap_or(0);
         let most =
             if self.has_version_4() { DEBT_MAX } else { ORGANIZATION_FUEL_MAX - fuel::CALL_MAX };
@@ -233,10 +232,10 @@ impl Model {
             return Failure::Busy.into();
         }
         let has_keys = call.kind == Kind::Call && self.cluster_version >= ClusterVersion::THIRD;
-        let Some((application, key)) = call.application.split_once('#').filter(|_| has_keys) else {
+        let Some((application, _)) = call.application.split_once('#').filter(|_| has_keys) else {
             return self.invoke(call, client, usage);
         };
-        let key = (client.organization.clone(), key.to_owned());
+        let key = (client.organization.clone(), call.application.to_owned());
         if let Some((position, input)) = self.keyed_calls.get(&key) {
             reached!("a call has the idempotency key of an earlier one");
             let failure = if input == call.json { Failure::Repeated } else { Failure::KeyReused };
@@ -293,11 +292,6 @@ impl Model {
             }
             Operation::Propose { motion, .. } => _ = self.proposals.insert(request, motion),
             Operation::Approve(_) => {}
-            Operation::AddClient { join, role, prefix } => {
-                let (key, organization) = (join.value.key, join.value.organization);
-                self.added_clients.insert(key, ClientEntry { key, organization, role, prefix });
-                return Ok(());
-            }
             _ => return Ok(()),
         }
         let (proposal, answer) = match reply {
@@ -307,6 +301,9 @@ impl Model {
         };
         let motion = self.proposals.remove(&proposal);
         if let Some((deploy, digest)) = motion.as_ref().and_then(Motion::deployment) {
+            if !self.is_closed && !self.rows.is_empty() {
+                return self.compare(deploy, answer, Some(Failure::PrefixHasKeys.into()), usage);
+            }
             if let Some(module) = motion.as_ref().and_then(Motion::module) {
                 let expected = self.deploy_module(module, &deploy.setup, usage);
                 return self.compare(deploy, answer, Some(expected), usage);
@@ -317,9 +314,7 @@ impl Model {
             let code = self.versions.find(&deploy.application, deploy.version).copied();
             let expected =
                 self.deploy((code.expect("a known version"), false), &deploy.setup, usage);
-            if expected.reply != Err(Failure::PrefixHasKeys) {
-                self.digests.extend(digest.map(|digest| (deploy.version, digest)));
-            }
+            self.digests.extend(digest.map(|digest| (deploy.version, digest)));
             return self.compare(deploy, answer, Some(expected), usage);
         }
         if answer.is_some() {
@@ -329,11 +324,15 @@ impl Model {
             let expected = self.configure(&setup, usage);
             return self.compare(&setup, answer, Some(expected), usage);
         }
+        let own = self.versions.codes()[0].name;
         match motion {
-            Some(Motion::ReservePrefix { prefix, .. }) if prefix == PREFIX => {
+            Some(Motion::ReservePrefix { application, prefix })
+                if application == own && prefix == PREFIX =>
+            {
                 self.has_events |= std::mem::replace(&mut self.is_closed, true);
                 if self.has_events
-                    && (self.has_planted_event || self.cluster_version < ClusterVersion::FIFTH)
+                    && (!self.planted_events.is_empty()
+                        || self.cluster_version < ClusterVersion::FIFTH)
                 {
                     return Err((
                         ROWS,
@@ -341,8 +340,10 @@ impl Model {
                     ));
                 }
             }
-            Some(Motion::ReservePrefix { prefix, .. }) if self.is_closed => {
-                return Err((ROWS, format!("another application gets the prefix {prefix}")));
+            Some(Motion::ReservePrefix { application, prefix })
+                if self.is_closed && (application == own || prefix.starts_with(PREFIX)) =>
+            {
+                return Err((ROWS, format!("{application} gets the prefix {prefix}")));
             }
             Some(Motion::Suspend { suspended, .. }) => {
                 (self.is_suspended, self.has_news) = (suspended, true);
@@ -365,7 +366,7 @@ impl Model {
         if digest != conclave_module::digest(emitting) || !self.has_version_4() {
             return Failure::BadModule.into();
         }
-        if self.has_planted_event {
+        if !self.planted_events.is_empty() {
             return Failure::Refused(format!(
                 "its events need the prefix {EVENTS}, which has keys"
             ))
@@ -377,9 +378,6 @@ impl Model {
 
     /// Takes the code, and whether it stands for a module.
     fn deploy(&mut self, program: (Code, bool), setup: &str, usage: &Usage<'_>) -> Answer {
-        if !self.is_closed && !self.rows.is_empty() {
-            return Failure::PrefixHasKeys.into();
-        }
         let previous = self.in_force.map(|code| code.version);
         let (answer, _) = self.run(program, Invocation::Deploy(previous, setup).into(), usage);
         if answer.reply.is_ok() {

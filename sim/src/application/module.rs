@@ -18,13 +18,13 @@ const CALLS: [u64; 14] = [0, 1, 2, 3, 4, 4, 5, 6, 6, 7, 7, 7, 7, 7];
 
 /// The modules that the owners propose.
 #[derive(Clone)]
-pub(super) struct Modules {
+pub(crate) struct Modules {
     /// It has events, and so needs cluster version 4.
-    pub(super) emitting: Vec<u8>,
+    pub(crate) emitting: Vec<u8>,
     /// The same without events, and its twin.
-    pub(super) plain: (Vec<u8>, Code),
+    pub(crate) plain: (Vec<u8>, Code),
     /// It sets the global that will be the fuel counter.
-    pub(super) bad: Vec<u8>,
+    pub(crate) bad: Vec<u8>,
     /// Other native code of the same version, which the replicas have and must not run.
     pub(super) decoy: Code,
 }

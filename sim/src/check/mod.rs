@@ -19,6 +19,7 @@ mod disputes;
 mod durability;
 pub(crate) mod echoes;
 mod encodings;
+pub(crate) mod entries;
 mod epochs;
 mod exactly_once;
 pub(crate) mod following;
@@ -33,6 +34,7 @@ pub(crate) mod pruning;
 mod quorum_reads;
 pub(super) mod raft;
 mod receipts;
+pub(crate) mod registry;
 mod rejoins;
 mod revisions;
 pub(crate) mod seals;
@@ -79,12 +81,15 @@ use conclave_consensus::common::membership::{Genesis, Membership};
 use conclave_consensus::common::message::{
     Batch, BlockHeader, CheckpointCertificate, EpochEnd, SignedRequest,
 };
+use conclave_consensus::common::outcome;
 use conclave_consensus::common::types::{ClientId, Epoch, ReplicaId, Sequence, Term, Timestamp};
 use conclave_consensus::common::version::ClusterVersion;
+use conclave_consensus::execution::applications::Inquiry;
 use conclave_consensus::execution::executor::Executed;
-use conclave_consensus::execution::governance::Governance;
 use conclave_consensus::execution::kv::call::LeaseId;
+use conclave_consensus::execution::registry::Registry;
 use conclave_consensus::execution::staging::TransferTarget;
+use conclave_consensus::execution::storage::StorageError;
 use conclave_consensus::host::{NewFault, Offence};
 use conclave_crypto::PublicKey;
 use conclave_crypto::digest::Digest;
@@ -232,8 +237,10 @@ pub enum Fact<'a> {
     ToldEnds { replica: u16, ends: &'a [EpochEnd] },
     /// A replica halts at a switch to which its operator has not consented.
     LeftBehind { replica: u16, version: ClusterVersion },
-    /// The state of governance after the highest block that a sound replica executed.
-    Governed { state: &'a Governance },
+    /// The registry after the highest block that a sound replica executed, and one that is loaded from that replica's rows.
+    Governed { registry: &'a Registry, loaded: &'a Result<Registry, StorageError> },
+    /// A replica at that block replies to a question about an application.
+    Advised { sender: ClientId, inquiry: &'a Inquiry, found: &'a outcome::Found },
     /// A large frame enters an uplink; `is_copy` if the same one still waits there for the same connection.
     SendsLarge { from: usize, to: usize, bytes: usize, is_copy: bool },
     /// A replica that is no traitor replies to these queries for pages.
@@ -440,8 +447,20 @@ group! {
         switches: switches::Switches,
         encodings: encodings::Encodings,
         governance: governance::Governance,
+        registry: registry::StoredRegistry,
         revisions: revisions::Revisions,
         stale_reads: stale_reads::StaleReads,
+        seals: seals::Seals,
+    }
+}
+
+group! {
+    /// Those among them that need no cluster.
+    ExecutionChecks {
+        exactly_once: exactly_once::ExactlyOnce,
+        governance: governance::Governance,
+        registry: registry::StoredRegistry,
+        revisions: revisions::Revisions,
         seals: seals::Seals,
     }
 }
@@ -451,7 +470,7 @@ group! {
     ByzantineChecks {
         certificates: certificates::Certificates,
         proofs: proofs::Proofs,
-claims: claims::Claims,
+        claims: claims::Claims,
         disputes: disputes::Disputes,
         leaving: leaving::Leaving,
         seats: seats::Seats,
@@ -514,6 +533,11 @@ impl Checks {
             groups.push(Box::new(TendermintChecks::default()));
         }
         Self { roles, groups, violation: None }
+    }
+
+    /// The checks of one ledger's execution.
+    pub(crate) fn of_execution(roles: Roles) -> Self {
+        Self { roles, groups: vec![Box::new(ExecutionChecks::default())], violation: None }
     }
 
     /// No checks at all.

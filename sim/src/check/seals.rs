@@ -1,6 +1,6 @@
-//! Seals: a prefix is sealed once, while it is empty, and stays with its organization until it is taken over.
-//! It has only envelopes, and only the present
-//! keys of owners become its recipients. A disclosure proves only a put that ran.
+//! Seals: a prefix is sealed once, while it is empty, and has only envelopes from then on. A disclosure proves only a put that ran.
+//!
+//! The model of governance judges who may change a seal, and its recipients.
 
 use super::{Check, Fact, Roles};
 use conclave_consensus::clients::client::client_session::Completion;
@@ -16,7 +16,7 @@ use conclave_consensus::execution::kv::{
 };
 use conclave_crypto::envelope::{Envelope, Opening, Secret, is_marked};
 use conclave_crypto::reached;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 /// The name of the property.
 pub(crate) const NAME: &str = "seals";
@@ -27,10 +27,7 @@ pub(crate) const OF_APPLICATION: [&str; 2] = ["app/empty/", "app.events/empty/"]
 /// A model of the sealed prefixes.
 #[derive(Default)]
 pub(super) struct Seals {
-    /// The organization of each prefix.
-    sealed: BTreeMap<String, String>,
-    /// The highest number of each organization's keys.
-    numbers: BTreeMap<String, u32>,
+    sealed: BTreeSet<String>,
     /// The keys that exist.
     keys: BTreeSet<Vec<u8>>,
     /// Blocks up to here were judged.
@@ -77,7 +74,7 @@ impl Check for Seals {
                     wire::decode(&result.outcome, wire::FRAME_BYTES_MAX)
                 && Reply::decode(&reply) == Some(Reply::Done)
             {
-                self.add(&signed.value, roles)?;
+                self.add(&signed.value)?;
             }
             for (key, change) in kv::changes(request, &result.outcome) {
                 self.change(key, &change)?;
@@ -88,41 +85,20 @@ impl Check for Seals {
 }
 
 impl Seals {
-    fn add(&mut self, generation: &Generation, roles: &Roles) -> Result<(), String> {
-        let Generation { prefix, organization, .. } = generation;
-        match self.sealed.get(prefix) {
-            // The model of governance judges takeovers.
-            Some(_) if generation.secrets.len() == 1 => {}
-            Some(first) if first != organization => {
-                return Err(format!("{organization} takes over {prefix}"));
-            }
-            Some(_) => {}
-            None if OF_APPLICATION.contains(&prefix.as_str()) => {
-                return Err(format!("{prefix} overlaps an application"));
-            }
-            None if self
-                .sealed
-                .keys()
-                .any(|it| it.starts_with(prefix) || prefix.starts_with(it)) =>
-            {
-                return Err(format!("{prefix} overlaps a seal"));
-            }
-            None if self.keys.iter().any(|key| key.starts_with(prefix.as_bytes())) => {
-                return Err(format!("{prefix} is sealed over a plain value"));
-            }
-            None => drop(self.sealed.insert(prefix.clone(), organization.clone())),
+    fn add(&mut self, Generation { prefix, .. }: &Generation) -> Result<(), String> {
+        let overlaps =
+            |it: &String| it != prefix && (it.starts_with(prefix) || prefix.starts_with(it));
+        if !self.sealed.insert(prefix.clone()) {
+            Ok(())
+        } else if OF_APPLICATION.contains(&prefix.as_str()) {
+            Err(format!("{prefix} overlaps an application"))
+        } else if self.sealed.iter().any(overlaps) {
+            Err(format!("{prefix} overlaps a seal"))
+        } else if self.keys.iter().any(|key| key.starts_with(prefix.as_bytes())) {
+            Err(format!("{prefix} is sealed over a plain value"))
+        } else {
+            Ok(())
         }
-        for recipient in generation.recipients() {
-            let highest = self.numbers.entry(recipient.organization.clone()).or_default();
-            if roles.clients.contains_key(&recipient.owner) || recipient.number < *highest {
-                return Err(format!(
-                    "a false or replaced key of {} becomes a recipient",
-                    recipient.organization
-                ));
-            }
-            *highest = recipient.number;
-        }
-        Ok(())
     }
 
     fn change(&mut self, key: Vec<u8>, change: &KeyChange) -> Result<(), String> {
@@ -130,7 +106,7 @@ impl Seals {
             self.keys.remove(&key);
             return Ok(());
         };
-        if self.sealed.keys().any(|it| key.starts_with(it.as_bytes()))
+        if self.sealed.iter().any(|it| key.starts_with(it.as_bytes()))
             && Envelope::parse(value).is_none()
         {
             return Err(format!("the sealed key {} gets a plain value", key.escape_ascii()));

@@ -10,11 +10,14 @@ use conclave_consensus::common::message::{Batch, BlockHeader};
 use conclave_consensus::common::types::{Sequence, Timestamp};
 use conclave_consensus::execution::kv::Operation;
 use conclave_consensus::execution::ledger::BlockResult;
+use conclave_crypto::reached;
 use std::collections::BTreeMap;
 
 /// The past of the store, as the transactions of the executed blocks made it.
 #[derive(Default)]
 pub(super) struct StaleReads {
+    /// The highest block of a sound replica.
+    sound_tip: Sequence,
     /// The time of each block.
     times: BTreeMap<Sequence, Timestamp>,
     /// The value of each key after each block that wrote it.
@@ -30,12 +33,18 @@ impl Check for StaleReads {
         match *fact {
             // Where ledgers split, f+1 replicas with wrong state roots may be the first to execute a block and serve it.
             Fact::Executed { replica, executed } if roles.has_right_results(replica) => {
+                if roles.is_sound(replica) {
+                    self.sound_tip = self.sound_tip.max(executed.header.height);
+                }
                 self.follow(&executed.header, &executed.batch, &executed.results)
             }
             Fact::StaleRead { client, key, found, height, timestamp } => {
                 let tip = self.times.keys().next_back().copied().unwrap_or_default();
                 if height > tip {
                     return Err(format!("c{client} reads at {height}, which no replica has"));
+                }
+                if height > self.sound_tip {
+                    reached!("only replicas with wrong state roots have the block of a stale read");
                 }
                 let may_lie = roles.genesis.faults().replicas_may_lie();
                 let is_true_at = |block| {
@@ -106,7 +115,11 @@ mod tests {
     fn a_stale_result_may_look_older_than_it_is_but_not_newer() {
         let times = (1..=3).map(|height| (Sequence(height), Timestamp(10 * height))).collect();
         let writes = [(Sequence(1), Some(vec![1])), (Sequence(3), Some(vec![3]))];
-        let mut check = StaleReads { times, values: [(b"k".to_vec(), writes.into())].into() };
+        let mut check = StaleReads {
+            sound_tip: Sequence(0),
+            times,
+            values: [(b"k".to_vec(), writes.into())].into(),
+        };
         for (value, height, time, is_accepted) in [
             (1, 2, 20, true),
             (3, 1, 5, true),

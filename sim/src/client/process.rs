@@ -2,14 +2,18 @@
 
 use super::coordination::HEARTBEAT_MS;
 use super::{Client, Core, Load};
+use crate::check::Fact;
 use crate::fabric::{Event, Fabric};
 use crate::history::History;
 use crate::keys;
 use crate::random::Random;
 use conclave_consensus::clients::client::client_core::CoreConfig;
 use conclave_consensus::clients::client::client_session::{ClientConfig, ClientSession, Handover};
+use conclave_consensus::clients::frames::client_wire::ClientFrame;
 use conclave_consensus::common::epoch_chain::EpochChain;
+use conclave_consensus::common::message::{Request, RequestBody, SignedRequest};
 use conclave_consensus::common::types::ReplicaId;
+use conclave_consensus::common::wire;
 use conclave_crypto::PublicKey;
 use conclave_crypto::versions::{Capability, Feature, Version, WireProtocol};
 use std::sync::Arc;
@@ -21,6 +25,19 @@ impl Client {
     /// Replaces the client's process by a new one. The outcome of requests without an answer stays unknown.
     pub fn restart(&mut self, fabric: &mut Fabric, history: &mut History) {
         self.begin(fabric, history, None);
+    }
+
+    /// Closes its session without telling its core, as a process does that starts from a copy of its home.
+    pub(crate) fn close_session(&self, fabric: &mut Fabric) {
+        let (key, state) = (keys::client(self.key_holder()), self.home.state);
+        let body =
+            RequestBody::OpenSession { opened: state.opened, close: state.session, nonce: [0; 16] };
+        let request = Request { client: key.public(), body };
+        let request =
+            SignedRequest::issue(&request, &key, &fabric.cluster, fabric.genesis.faults());
+        fabric.saw(&Fact::Asked { client: self.index, request: &request });
+        let frame = Arc::new(wire::encode(&ClientFrame::Submit { request, resent: false }));
+        self.members().for_each(|replica| fabric.send_ask(self.index, replica, &frame));
     }
 
     /// The replica whose word it demands.

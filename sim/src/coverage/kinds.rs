@@ -1,4 +1,4 @@
-//! The kinds of frames and requests that occur in runs. No property says anything about a kind that never occurs.
+//! The kinds of frames, requests and refusals that occur in runs. No property says anything about a kind that never occurs.
 //!
 //! A kind is a variant of an enum on the wire. The variants come from each enum's `Deserialize`, so a new one is missed at once.
 //! In requests, every enum at any depth counts.
@@ -13,7 +13,7 @@ use conclave_consensus::agreement::{byzantine, pbft, raft, tendermint};
 use conclave_consensus::clients::frames::client_wire::{ClientFrame, NodeFrame};
 use conclave_consensus::clients::frames::{browse_wire, feed_wire, page_wire, read_wire};
 use conclave_consensus::common::message::{Change, RequestBody, SignedRequest};
-use conclave_consensus::common::outcome::{Found, Outcome};
+use conclave_consensus::common::outcome::{Found, Outcome, Refusal};
 use conclave_consensus::common::tagged;
 use conclave_consensus::execution::governance::extended;
 use conclave_consensus::execution::kv::call::{self, Call, LeaseCall, Op};
@@ -61,6 +61,14 @@ pub fn all() -> BTreeSet<Kind> {
         of::<feed_wire::Demand>,
         of::<browse_wire::Query>,
         of::<RowName>,
+    ];
+    enums.into_iter().flat_map(|variants| variants()).chain(requests()).collect()
+}
+
+/// The kinds of ordered requests.
+#[must_use]
+pub fn requests() -> BTreeSet<Kind> {
+    let enums = [
         within::<RequestBody>,
         within::<kv::Transaction>,
         listed!(Call: Barrier, Op, Compact, Lease),
@@ -71,6 +79,26 @@ pub fn all() -> BTreeSet<Kind> {
         within::<extended::Operation>,
     ];
     enums.into_iter().flat_map(|variants| variants()).collect()
+}
+
+/// The reasons for which execution refuses a request.
+#[must_use]
+pub fn refusals() -> BTreeSet<Kind> {
+    let enums = [
+        of::<Refusal>,
+        of::<call::CallError>,
+        of::<call::Renewal>,
+        of::<applications::Failure>,
+        within::<governance::Denial>,
+        of::<extended::Denial>,
+    ];
+    enums.into_iter().flat_map(|variants| variants()).collect()
+}
+
+/// The kinds of questions about applications.
+#[must_use]
+pub fn inquiries() -> BTreeSet<Kind> {
+    within::<applications::Inquiry>().into_iter().collect()
 }
 
 /// Returns the kinds that occur in the runs which `act` makes on this thread.
@@ -105,6 +133,7 @@ pub(crate) fn see(fact: &Fact<'_>) {
         Fact::Sent { message: AnyMessage::Tendermint(message), .. } => note(|| message),
         Fact::Sent { message: AnyMessage::Raft(message), .. } => note(|| message),
         Fact::Sent { message: AnyMessage::Succession(message), .. } => note(|| message),
+        Fact::Advised { inquiry, .. } => note(|| inquiry),
         Fact::ServedPages { reply, .. } => note(|| reply),
         Fact::Executed { executed, .. } if SEEN.with_borrow(Option::is_some) => {
             note(|| &executed.batch.change);
@@ -119,13 +148,32 @@ pub(crate) fn see(fact: &Fact<'_>) {
     }
 }
 
-/// Notes an executed request. The cluster repeats a tag that it knows in the result, so a new tag cannot be overlooked here.
+/// Notes a result, and the form of its request unless that was refused. The cluster repeats a tag that it knows in the result, so a new
+/// tag cannot be overlooked here.
 fn note_request(request: &SignedRequest, outcome: &[u8]) {
-    note(|| request.request());
+    note(|| (request.request(), decode::<Outcome>(outcome)));
     let Some((operations, Outcome::Executed(result))) = request.operations().zip(decode(outcome))
     else {
         return;
     };
+    let replies = (
+        kv::Answer::decode(&result).ok(),
+        call::Reply::decode(&result).ok().filter(|_| Call::is_in(operations)),
+        applications::Answer::decode(&result),
+        governance::Reply::decode(&result),
+        extended::Reply::decode(&result),
+    );
+    note(|| &replies);
+    if matches!(
+        replies,
+        (Some(kv::Answer::Refused(_)), ..)
+            | (_, Some(Err(_)), ..)
+            | (_, _, Some(applications::Answer { reply: Err(_), .. }), ..)
+            | (.., Some(governance::Reply::Denied(_)), _)
+            | (.., Some(extended::Reply::Denied(_)))
+    ) {
+        return;
+    }
     match tagged::split(&result).and(tagged::split(operations)) {
         None => note(|| decode::<kv::Transaction>(operations)),
         Some((tagged::CALL, _)) => note(|| Call::decode(operations).ok()),

@@ -3,6 +3,7 @@
 
 pub mod crash_points;
 pub mod mutants;
+pub mod stored_seeds;
 
 use super::check::Violation;
 use super::coverage::Coverage;

@@ -4,6 +4,7 @@
 //! A seed catches a mistake only if it breaks a property that the mistake is listed with, and if every property holds
 //! in the same run without the mistake. Otherwise the seed counts as tried and proves nothing.
 
+use super::stored_seeds::StoredSeeds;
 use crate::check::Violation;
 use crate::mistakes::{Mistake, Shape};
 use crate::run;
@@ -78,13 +79,15 @@ impl FromStr for Part {
     }
 }
 
-/// Tries seeds from 0 on, its shapes in turns, until one catches the mistake or `seeds_max` were run.
+/// Tries the stored seed, and then seeds from 0 on, until one catches the mistake or `seeds_max` were run. Seeds take the mistake's
+/// shapes in turn.
 #[must_use]
-pub fn search(mistake: &'static Mistake, seeds_max: u64) -> Searched {
+pub fn search(mistake: &'static Mistake, stored: Option<u64>, seeds_max: u64) -> Searched {
     let mut searched =
         Searched { mistake, seeds: 0, unclean: Vec::new(), unexpected: Vec::new(), caught: None };
-    let shapes = mistake.shapes.iter().cycle();
-    for (seed, shape) in (0..seeds_max).zip(shapes) {
+    let others = (0..).filter(|seed| Some(*seed) != stored);
+    for seed in stored.into_iter().chain(others).take(seeds_max as usize) {
+        let shape = &mistake.shapes[seed as usize % mistake.shapes.len()];
         searched.seeds += 1;
         let outcome = run::seed(seed, &shape.options(Some(mistake.name)));
         let Some(violation) = outcome.violation else { continue };
@@ -105,6 +108,7 @@ pub fn search(mistake: &'static Mistake, seeds_max: u64) -> Searched {
 /// Searches for all of these, `jobs` at a time. `done` is called with each result as soon as it is known.
 pub fn search_all(
     mistakes: &[&'static Mistake],
+    stored: &StoredSeeds,
     seeds_max: u64,
     jobs: usize,
     done: &(dyn Fn(&Searched) + Sync),
@@ -115,7 +119,7 @@ pub fn search_all(
         for _ in 0..jobs.clamp(1, mistakes.len().max(1)) {
             scope.spawn(|| {
                 while let Some(mistake) = mistakes.get(next.fetch_add(1, Ordering::Relaxed)) {
-                    let searched = search(mistake, seeds_max);
+                    let searched = search(mistake, stored.0.get(mistake.name).copied(), seeds_max);
                     let mut found = found.lock();
                     done(&searched);
                     found.push(searched);
@@ -145,11 +149,23 @@ mod tests {
     #[test]
     fn a_mistake_that_every_run_shows_is_caught_and_named_by_its_command() {
         let mistake = mistakes::named("client-believes-f").unwrap();
-        let searched = search(mistake, 50);
+        let searched = search(mistake, None, 50);
         let caught = searched.caught.as_ref().unwrap();
         assert_eq!(caught.seed + 1, searched.seeds);
         assert!(searched.command().unwrap().ends_with("--mistake client-believes-f"));
         assert_eq!(median(std::slice::from_ref(&searched)), Some(searched.seeds));
+    }
+
+    #[test]
+    fn a_stored_seed_comes_first_and_only_a_miss_starts_the_search() {
+        let mistake = mistakes::named("unknown-write-repeated").unwrap();
+        let first_that = |catches| {
+            (100..).find(|seed| search(mistake, Some(*seed), 1).caught.is_some() == catches)
+        };
+        let (hit, miss) = (first_that(true), first_that(false));
+        let [fresh, after_hit, after_miss] = [None, hit, miss].map(|it| search(mistake, it, 100));
+        assert_eq!((after_hit.seeds, after_hit.caught.map(|it| it.seed)), (1, hit));
+        assert_eq!((after_miss.seeds, after_miss.command()), (fresh.seeds + 1, fresh.command()));
     }
 
     #[test]
@@ -169,7 +185,7 @@ mod tests {
     #[test]
     fn a_mistake_that_no_seed_catches_survives() {
         let mistake = mistakes::named("client-believes-f").unwrap();
-        let searched = search(mistake, 0);
+        let searched = search(mistake, None, 0);
         assert!(searched.caught.is_none() && searched.command().is_none());
         assert_eq!(median(&[searched]), None);
     }

@@ -7,7 +7,7 @@ use crate::application::{RESULTS, ROWS};
 use crate::check::seals;
 use crate::plan::short::Length;
 
-const GOVERNANCE: &[&str] = &["governance"];
+pub(super) const GOVERNANCE: &[&str] = &["governance"];
 
 const SEALED: &[Shape] = &[Shape { wish: Some("seal"), ..QUIET }];
 const ABANDONED: &[Shape] = &[Shape { wish: Some("abandon-seal"), ..QUIET }];
@@ -78,14 +78,14 @@ pub(super) const ALL: &[Mistake] = &[
     mistake(
         "limited-client-calls-all",
         "a limited client may call every application",
-        &[RESULTS],
+        GOVERNANCE,
         MODULE,
     ),
     mistake(
         "admin-grants-other-applications",
         "a limited admin may grant any application",
-        &[RESULTS],
+        GOVERNANCE,
         MODULE,
     ),
-    mistake("limit-not-inherited", "a limited admin adds unlimited clients", &[RESULTS], MODULE),
+    mistake("limit-not-inherited", "a limited admin adds unlimited clients", GOVERNANCE, MODULE),
 ];

@@ -16,7 +16,9 @@ mod modules;
 mod proofs;
 mod pruning;
 mod reads;
+mod regressions;
 mod relatives;
+mod rights;
 mod seals;
 mod slow_links;
 mod tendermint;
@@ -25,6 +27,7 @@ mod unequal;
 mod voters;
 
 use super::application::Workload;
+use super::check::callers;
 use super::operators::Wish;
 use super::plan::short::Length;
 use super::plan::unequal::Unequal;
@@ -69,6 +72,8 @@ pub struct Shape {
     pub colluders: Option<u16>,
     /// Whether more journals are lost than replicas may fail.
     pub lost_journals: bool,
+    /// Whether one ledger executes drawn requests, in place of a cluster.
+    pub requests: bool,
 }
 
 /// The attackers in a [`Shape`].
@@ -112,6 +117,7 @@ impl Shape {
             length: self.length,
             colluders: self.colluders,
             lost_journals: self.lost_journals,
+            requests: self.requests,
             plain: changes != Switch::Random,
             ..Options::default()
         }
@@ -151,6 +157,7 @@ const SEED: Shape = Shape {
     length: Length::Long,
     colluders: None,
     lost_journals: false,
+    requests: false,
 };
 
 /// Faults, and nobody lies.
@@ -244,6 +251,8 @@ pub fn all() -> impl Iterator<Item = &'static Mistake> {
         .chain(collusion::ALL)
         .chain(relatives::ALL)
         .chain(echoes::ALL)
+        .chain(regressions::ALL)
+        .chain(rights::ALL)
 }
 
 /// The mistakes that need no change of members.
@@ -633,6 +642,12 @@ const ALL: &[Mistake] = &[
         "an old OpenSession opens its session anew",
         &["exactly once"],
         &[with("session-replayer")],
+    ),
+    mistake(
+        "unknown-write-repeated",
+        "a client sends a write again whose session was closed before its result came",
+        &[callers::NAME],
+        &[Shape { length: Length::Short, ..told("closed-session") }],
     ),
     mistake(
         "client-believes-f",

@@ -1,5 +1,6 @@
 //! The mistakes in sealed prefixes.
 
+use super::authority::GOVERNANCE;
 use super::members::QUIET;
 use super::{Mistake, Shape, Who, mistake};
 use crate::check::seals::NAME;
@@ -80,15 +81,25 @@ pub(super) const ALL: &[Mistake] = &[
         RULES,
         CALM,
     ),
-    mistake("recipient-of-a-stranger", "any key may sign an organization's recipient", RULES, CALM),
-    mistake("replaced-key-returns", "a replaced key may become a recipient again", RULES, CALM),
+    mistake(
+        "recipient-of-a-stranger",
+        "any key may sign an organization's recipient",
+        GOVERNANCE,
+        CALM,
+    ),
+    mistake(
+        "replaced-key-returns",
+        "a replaced key may become a recipient again",
+        GOVERNANCE,
+        CALM,
+    ),
     mistake(
         "secret-of-a-denied-attempt",
         "each attempt at a generation has the same secret",
         RULES,
         CALM,
     ),
-    mistake("seal-taken-over", "another organization may add a generation", RULES, CALM),
+    mistake("seal-taken-over", "another organization may add a generation", GOVERNANCE, CALM),
     mistake("seals-overlap", "a prefix may be sealed within a sealed one", RULES, CALM),
     mistake("seal-over-plain-keys", "a prefix that has keys may be sealed", RULES, CALM),
     mistake("plain-value-under-seal", "replicas store a plain value under a seal", RULES, CALM),

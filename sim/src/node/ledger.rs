@@ -20,6 +20,7 @@ use conclave_consensus::common::wire;
 use conclave_consensus::execution::executor::{Executed, Executor};
 use conclave_consensus::execution::kv::KeyValueStore;
 use conclave_consensus::execution::ledger::{StoredBlock, results_tree};
+use conclave_consensus::execution::registry::Registry;
 use conclave_consensus::execution::staging::TransferTarget;
 use conclave_consensus::execution::storage::StorageError;
 use conclave_consensus::host::{
@@ -193,9 +194,8 @@ impl<E: Simulated> Node<E> {
         if let Some(process) = &self.process
             && fabric.checks.roles().is_sound(replica)
             && fabric.chronicle.follow(process.ledger.executor(), executed, now)
-            && let Some(state) = process.ledger.executor().registry().governance()
         {
-            fabric.saw(&Fact::Governed { state });
+            self.show_registry(fabric, process.ledger.executor().registry());
         }
         fabric.trace.fold(height.0);
         fabric.trace.bytes(executed.hash.as_bytes());
@@ -236,9 +236,13 @@ impl<E: Simulated> Node<E> {
             fabric.check(&Fact::Executed { replica, executed });
             may_have_governed |= fabric.chronicle.follow(executor, executed, fabric.now);
         }
-        if may_have_governed && let Some(state) = executor.registry().governance() {
-            fabric.saw(&Fact::Governed { state });
+        if may_have_governed {
+            self.show_registry(fabric, executor.registry());
         }
+    }
+
+    fn show_registry(&self, fabric: &mut Fabric, registry: &Registry) {
+        fabric.saw(&Fact::Governed { registry, loaded: &Registry::load(&*self.ledger) });
     }
 
     /// Charges for the requests that this block ordered in vain, and sends its answers to the connections that wait for

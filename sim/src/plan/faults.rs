@@ -76,6 +76,8 @@ pub enum Fault {
     SlowForGood { sync: (u64, u64) },
     /// A client's process dies, and another one begins.
     ClientRestart { client: u16 },
+    /// Another process of a client's key closes its session.
+    CloseSession { client: u16 },
     /// The connections of all clients end, and they dial again.
     Reconnect,
     /// The replica `to` gets messages of state transfer from `but` only, until links are repaired.

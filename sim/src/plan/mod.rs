@@ -10,6 +10,7 @@ mod everyday;
 mod faults;
 mod features;
 mod independence;
+mod kind;
 pub mod long;
 pub mod lost_journals;
 pub mod members;
@@ -24,6 +25,7 @@ pub mod unequal;
 
 pub use faults::Fault;
 pub use features::Feature;
+pub use kind::RunKind;
 pub use options::{Attackers, Options, StoryChoice, Switch, protocol_arguments};
 
 use self::coordination::CoordinationPlan;

@@ -82,6 +82,8 @@ pub struct Options {
     pub plain: bool,
     /// How many of four replicas [collude](crate::world::collusion) against an independent one, in place of all other faults.
     pub colluders: Option<u16>,
+    /// Whether one ledger executes [drawn requests](crate::requests), in place of a cluster.
+    pub requests: bool,
 }
 
 /// Faults that come together.
@@ -134,14 +136,25 @@ impl Options {
     /// Returns the command-line arguments that ask for these options, each after a space.
     #[must_use]
     pub fn arguments(&self) -> String {
-        let colluders = self.colluders.map(|count| format!("colluders {count}"));
-        let special = colluders.or(choice("unequal", self.unequal, None));
-        let mut all = special.map_or_else(|| self.usual_arguments(), |it| vec![it]);
+        let mut all = self.aims();
         all.extend(self.mistake.map(|name| format!("mistake {name}")));
         all.iter().fold(self.protocol_arguments(), |text, it| text + " --" + it)
     }
 
-    /// The arguments that a run with colluders or unequal parties would ignore.
+    /// Whether they fix nothing but the protocol and a mistake.
+    pub(super) fn is_default_hunt(&self) -> bool {
+        self.aims().is_empty()
+    }
+
+    /// The arguments that set a hunt apart from a default one.
+    fn aims(&self) -> Vec<String> {
+        let colluders = self.colluders.map(|count| format!("colluders {count}"));
+        let requests = self.requests.then(|| "requests".to_owned());
+        let special = colluders.or(requests).or(choice("unequal", self.unequal, None));
+        special.map_or_else(|| self.usual_arguments(), |it| vec![it])
+    }
+
+    /// The arguments that a run with colluders, drawn requests or unequal parties would ignore.
     fn usual_arguments(&self) -> Vec<String> {
         let flag = |name: &str, is_set: bool| is_set.then(|| name.to_owned());
         let switch = |name, value| choice(name, Some(value), Some(Switch::Random));

@@ -8,6 +8,7 @@ use super::features::Feature::{
     self, Attack, Bursts, Changes, Coordination, Faults, Haste, Independence, LostJournals, Module,
     NativeApplication, Pruning, Seals, SlowLinks, Splicer, Story, Unequal,
 };
+use super::kind::{OTHERS, PERIOD};
 use super::short::Length;
 use super::{Attackers, Options, StoryChoice, Switch, unequal};
 use crate::adversary::{self, splicer};
@@ -17,9 +18,6 @@ use crate::random::Random;
 use crate::story;
 use clap::ValueEnum;
 use conclave_config::Protocol;
-
-/// In a mixed hunt, one seed in this many is long.
-const LONG_EVERY: u64 = 20;
 
 /// A seed multiplies the chances of all features by one of these.
 const DENSITIES: [u64; 5] = [0, 1, 1, 1, 3];
@@ -72,7 +70,7 @@ fn permille(feature: Feature, is_long: bool) -> u64 {
 /// Adds the features of this seed to the given options, and decides whether the run is long or short.
 pub(super) fn draw(seed: u64, given: &Options) -> Options {
     let is_long = given.length == Length::Long
-        || (given.length == Length::Mixed && seed % LONG_EVERY == LONG_EVERY - 1);
+        || (given.length == Length::Mixed && seed % PERIOD == PERIOD - 1);
     let mut options =
         Options { length: if is_long { Length::Long } else { Length::Short }, ..given.clone() };
     if !given.plain {
@@ -100,9 +98,10 @@ fn focus(seed: u64, given: &Options) -> Option<(Feature, usize)> {
     let open = Feature::value_variants().iter().copied().filter(fits);
     let round =
         Vec::from_iter(open.flat_map(|it| (0..frequency(it).turns).map(move |turn| (it, turn))));
-    // The long seeds take no turn.
-    let number =
-        (seed - if given.length == Length::Mixed { seed / LONG_EVERY } else { 0 }) as usize;
+    // Only the short runs of a cluster take turns.
+    let skipped =
+        u64::from(given.length == Length::Mixed) + if given.is_default_hunt() { OTHERS } else { 0 };
+    let number = (seed - seed / PERIOD * skipped) as usize;
     let (feature, turn) = in_turn(&round, number)?;
     Some((feature, number / round.len() * frequency(feature).turns + turn))
 }

@@ -6,6 +6,7 @@
 //! does what links, disks and schedulers may do to any replica, and the checks treat its faults like all others.
 
 mod claimed_state;
+mod closed_session;
 mod damage_below_a_gap;
 mod elections;
 mod figure_8;
@@ -99,8 +100,13 @@ pub const ALL: &[StoryEntry] =
     &[forgets_twice::TALE, two_certificates::TALE, claimed_state::TALE, liar_leads::TALE];
 
 /// The stories of PBFT that long seeds tell only on request.
-pub const UNDRAWN: &[StoryEntry] =
-    &[newer_snapshot::TALE, damage_below_a_gap::TALE, split_ledgers::TALE, narrow_window::TALE];
+pub const UNDRAWN: &[StoryEntry] = &[
+    newer_snapshot::TALE,
+    damage_below_a_gap::TALE,
+    split_ledgers::TALE,
+    narrow_window::TALE,
+    closed_session::TALE,
+];
 
 /// All stories of Raft. Long seeds draw the first only.
 pub const OF_RAFT: &[StoryEntry] = &[elections::TALE, figure_8::TALE, old_replies::TALE];

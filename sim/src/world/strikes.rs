@@ -61,6 +61,9 @@ impl<E: Simulated> World<E> {
                 let client = &mut self.clients[usize::from(client)];
                 client.restart(&mut self.fabric, &mut self.history);
             }
+            Fault::CloseSession { client } => {
+                self.clients[usize::from(client)].close_session(&mut self.fabric)
+            }
             Fault::Reconnect => {
                 self.clients
                     .iter_mut()

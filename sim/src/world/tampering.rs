@@ -16,6 +16,7 @@ use conclave_consensus::common::types::{ReplicaId, Sequence};
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::staging::TransferTarget;
 use conclave_consensus::execution::state_proof::{RowName, RowProof, StateProof};
+use conclave_crypto::digest::Digest;
 use conclave_crypto::reached;
 use conclave_crypto::signature::Signature;
 use serde::de::DeserializeOwned;
@@ -35,6 +36,8 @@ pub(super) struct Tamperer {
     values: BTreeSet<Vec<u8>>,
     /// All that they say of each subject.
     claims: BTreeMap<(&'static str, Vec<u8>), BTreeSet<Vec<u8>>>,
+    /// The requests of the attested receipts.
+    attested: BTreeSet<Digest>,
 }
 
 /// A [`Receipt`] as the splicer can change it.
@@ -48,7 +51,12 @@ struct Parts {
 
 impl Tamperer {
     pub(super) fn new(random: Random) -> Self {
-        Self { splices: Splices::new(random), values: BTreeSet::new(), claims: BTreeMap::new() }
+        Self {
+            splices: Splices::new(random),
+            values: BTreeSet::new(),
+            claims: BTreeMap::new(),
+            attested: BTreeSet::new(),
+        }
     }
 
     pub(super) fn state(
@@ -103,11 +111,17 @@ impl Tamperer {
             Some(parts.claims(&parts.header, true, roles))
         })?;
         let Parts { entry, header, .. } = Parts::of(truth);
+        self.attested.insert(truth.request.digest());
+        let attested = self.attested.clone();
         self.attack(roles, &entry, |entry| {
-            // A block does not cover the signatures of its requests, and shares its entries with any block of the same root.
-            let content = (entry.request.digest(), &entry.result, &entry.path);
+            if entry.request.digest() != truth.request.digest() && entry.is_in(&header) {
+                reached!("an entry is moved to another block with the same root");
+                if !attested.contains(&entry.request.digest()) {
+                    reached!("a moved entry comes from a certified receipt");
+                }
+            }
             let claims = [
-                claim("an entry", &header.results_root, &content),
+                entry_claim(&header, &entry),
                 claim("the height of an entry", &header, &entry.height),
             ];
             entry.is_in(&header).then(|| claims.into())
@@ -204,6 +218,7 @@ impl Parts {
                 &header.results_root,
                 &(request, result, path),
             ),
+            entry_claim(header, &self.entry),
             claim("the number of attestations", &(), &suffice),
         ];
         claims.into_iter().chain(link_claims(signed, &self.epochs)).collect()
@@ -212,6 +227,12 @@ impl Parts {
 
 fn claim(name: &'static str, subject: &impl Serialize, content: &impl Serialize) -> Claim {
     Claim { subject: (name, wire::encode(subject)), content: wire::encode(content) }
+}
+
+/// A block does not cover the signatures of its requests, and shares its entries with any block of the same root. So every
+/// kind of receipt makes this claim.
+fn entry_claim(header: &BlockHeader, entry: &Entry) -> Claim {
+    claim("an entry", &header.results_root, &(entry.request.digest(), &entry.result, &entry.path))
 }
 
 fn row_claim(state: &TransferTarget, name: &RowName, row: Option<&RowProof>) -> Claim {

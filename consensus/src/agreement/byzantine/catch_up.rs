@@ -102,6 +102,9 @@ impl<E: Hooks> Core<E> {
     /// The time without progress after which a replica is stalled, and the pause between its reports from then on. Help must come
     /// within the view-change timeout. Otherwise a liar could keep the next leader behind until the others suspect that leader.
     fn stalled_ms(&self) -> u64 {
+        if mistake!("status-later-than-timeout") {
+            return STATUS_MS / 4;
+        }
         STATUS_MS.min(self.base_timeout_ms()) / 4
     }
 

@@ -370,10 +370,12 @@ impl<E: Hooks> Core<E> {
         }
         // A ledger that lags may still get the Rejoin that began this epoch. That block ends no epoch any more, and
         // would look like a refusal.
-        if let Some(Change::Rejoin(rejoin)) = &committed.batch.change
-            && committed.epoch == self.epoch()
-        {
-            self.epochs.delivered = Some((committed.sequence, rejoin.value.replica));
+        if let Some(Change::Rejoin(rejoin)) = &committed.batch.change {
+            if committed.epoch == self.epoch() {
+                self.epochs.delivered = Some((committed.sequence, rejoin.value.replica));
+            } else {
+                reached!("a Rejoin is delivered after its epoch has ended");
+            }
         }
     }
 

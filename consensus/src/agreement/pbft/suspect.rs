@@ -306,7 +306,9 @@ impl Pbft {
         let Suspecting { clock_ms, stood_ms, .. } = self.suspicion;
         let has_waited =
             self.core.queue.oldest_arrival_ms().is_some_and(|it| it + half_ms <= clock_ms);
-        let has_failed = self.expired_timer().is_some() || (has_waited && stood_ms >= half_ms);
+        let has_stalled =
+            has_waited && stood_ms >= half_ms && !mistake!("only-timers-raise-timeout");
+        let has_failed = self.expired_timer().is_some() || has_stalled;
         // Liars can make backups refuse the Rejoin of a correct primary.
         let had_time = std::mem::take(&mut self.suspicion.has_seen_change)
             && !mistake!("refused-rejoin-raises-timeout");
@@ -526,7 +528,12 @@ impl Pbft {
         }
         let best = suspicion.medians.iter().min();
         let slow = best.map_or(unknown, |best| SLOW_FACTOR * best);
-        if median(&suspicion.samples).min(newest_ms) > least.max(slow) {
+        if median(&suspicion.samples) <= least.max(slow) {
+            return;
+        }
+        if newest_ms <= least.max(slow) {
+            reached!("a quick batch outweighs the slow samples before it");
+        } else {
             reached!("a primary is found slow");
             suspicion.slow_judged_ms = Some(self.core.now_ms);
             suspicion.slow_until_ms = self.core.now_ms + self.core.limits.view_change_timeout_ms;

@@ -61,6 +61,7 @@ use crate::common::types::{ClientId, ReplicaId, Sequence, SessionId, Timestamp, 
 use crate::common::version::Consent;
 use crate::common::wire;
 use conclave_crypto::digest::Digest;
+use conclave_crypto::mistake;
 use conclave_crypto::versions::Feature;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -146,7 +147,8 @@ impl Tendermint {
         self.forward_overdue();
         // A late proposer may lack the last batch, and fetches it only from peers whose STATUS shows that they have it.
         let waits = self.core.probing()
-            || self.height.round.propose_ms.is_some()
+            || (self.height.round.propose_ms.is_some()
+                && !mistake!("no-status-while-proposal-is-late"))
             || self.core.delivered != self.decided_through()
             || self.height.tally.senders() > 0;
         Core::tick_catch_up(self, waits);

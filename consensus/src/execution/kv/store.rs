@@ -210,7 +210,8 @@ fn permit(transaction: &Transaction<'_>, context: &Context<'_>) -> Result<(), Re
     for compare in &transaction.compares {
         sized("key", compare.key, context.limits.key_bytes_max)?;
     }
-    for operation in transaction.then.iter().chain(&transaction.otherwise) {
+    let otherwise = transaction.otherwise.iter().filter(|_| !mistake!("second-branch-unchecked"));
+    for operation in transaction.then.iter().chain(otherwise) {
         match operation {
             Operation::Put { key, value } => {
                 permit_write(key, context)?;

@@ -67,7 +67,7 @@ impl Update<'_> {
     }
 
     pub(super) fn set_callable(&mut self, client: ClientId, names: Option<BTreeSet<String>>) {
-        if self.callable.remove(&client) != names {
+        if self.callable.remove(&client) != names && !mistake!("limit-not-stored") {
             let row = names.as_ref().map(wire::encode);
             self.view.set(Table::Registry, row_key(CALLABLE, client.as_bytes()), row);
         }

@@ -102,7 +102,10 @@ impl Update<'_> {
         if entries.is_empty() {
             return Err(Denial::UnknownClient);
         }
-        entries.iter().try_for_each(|entry| self.authorize(sender, entry))?;
+        let mut checked = entries
+            .iter()
+            .filter(|it| it.key == key || !mistake!("added-clients-revoked-unchecked"));
+        checked.try_for_each(|entry| self.authorize(sender, entry))?;
         let keys: Vec<ClientId> = entries.iter().map(|entry| entry.key).collect();
         keys.iter().for_each(|key| self.revoke(*key));
         Ok(Reply::Removed(keys))

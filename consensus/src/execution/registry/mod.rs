@@ -96,6 +96,7 @@ const ROWS_PER_READ: usize = 128;
 
 /// The registry's table, parsed.
 #[derive(Debug, Clone)]
+#[cfg_attr(feature = "simulation", derive(PartialEq))]
 pub struct Registry {
     clients: BTreeMap<ClientId, Arc<ClientEntry>>,
     organizations: Vec<String>,
@@ -168,6 +169,13 @@ impl Registry {
             }
         }
         rows.finish()
+    }
+
+    /// Whether both hold the same state, whether or not their rosters were published.
+    #[cfg(feature = "simulation")]
+    #[must_use]
+    pub fn has_state_of(&self, other: &Self) -> bool {
+        *self == Self { changed: self.changed, ..other.clone() }
     }
 
     /// A registered client.

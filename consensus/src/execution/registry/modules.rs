@@ -21,6 +21,13 @@ impl fmt::Debug for Translation {
     }
 }
 
+/// A cache makes no difference either when registries are compared.
+impl PartialEq for Translation {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
 impl Registry {
     /// Whether this application's version in force is a module.
     #[must_use]

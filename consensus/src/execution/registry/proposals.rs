@@ -134,7 +134,9 @@ impl Update<'_> {
     }
 
     pub(super) fn expire_proposals(&mut self) {
-        self.close_where::<Motion>(Closing::Expired, |update, it| it.expires <= update.now);
+        self.close_where::<Motion>(Closing::Expired, |update, it| {
+            it.expires <= update.now && !mistake!("proposals-never-expire")
+        });
         self.close_where::<ListedMotion>(Closing::Expired, |update, it| it.expires <= update.now);
     }
 

@@ -8,12 +8,15 @@ use conclave_sim::adversary::{self, catalogue};
 use conclave_sim::application::Workload;
 use conclave_sim::check::Violation;
 use conclave_sim::hunt::mutants::{self, Part, Searched};
+use conclave_sim::hunt::stored_seeds::StoredSeeds;
 use conclave_sim::hunt::{self, Found, Hunt, Until};
 use conclave_sim::mistakes::{self, Mistake};
 use conclave_sim::operators::Wish;
 use conclave_sim::plan::short::Length;
 use conclave_sim::plan::unequal::Unequal;
-use conclave_sim::plan::{Attackers, Options, Plan, StoryChoice, Switch, protocol_arguments};
+use conclave_sim::plan::{
+    Attackers, Options, Plan, RunKind, StoryChoice, Switch, protocol_arguments,
+};
 use conclave_sim::run;
 use conclave_sim::scenario;
 use conclave_sim::twins::choice::{Scenario, Space};
@@ -23,7 +26,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-/// The options that a run with colluders or unequal parties would ignore.
+/// The options that a run with colluders, drawn requests or unequal parties would ignore.
 const OF_USUAL_RUNS: [&str; 17] = [
     "replicas",
     "attack",
@@ -94,7 +97,7 @@ enum Command {
     Twins(Twins),
     /// List the attacks
     Attacks,
-    /// Make mistakes in the product, one at a time, and count the seeds until each is caught
+    /// Make mistakes in the product, one at a time, and catch each with its stored seed, or else search for one
     Mutants {
         /// This mistake only
         #[arg(long, value_name = "NAME", value_parser = mistake)]
@@ -105,7 +108,7 @@ enum Command {
         /// Only one of several equal parts of the mistakes, such as 3/8
         #[arg(long, value_name = "K/N", conflicts_with = "only")]
         part: Option<Part>,
-        /// The maximum number of seeds for each mistake
+        /// The maximum number of seeds for each mistake; with 1, only the stored one is tried
         #[arg(long, value_name = "MAX", default_value_t = 2000)]
         seeds: u64,
         /// Mistakes to search for in parallel; one per core by default
@@ -114,6 +117,9 @@ enum Command {
         /// Use the seeds of a default hunt of each mistake's protocol, and not the options that suit the mistake
         #[arg(long)]
         unaided: bool,
+        /// Store the seeds that caught the mistakes in sim/seeds.txt
+        #[arg(long, conflicts_with = "unaided")]
+        renew: bool,
     },
     /// Compare how long Raft, Paxos, VSR and ZAB have no leader in six situations; T is the election timeout
     Leaders {
@@ -238,6 +244,9 @@ struct Setting {
     /// Lets clients or members be unequal, in place of all other faults
     #[arg(long, value_enum, value_name = "SITUATION", conflicts_with_all = OF_USUAL_RUNS, conflicts_with = "colluders")]
     unequal: Option<Unequal>,
+    /// Let one ledger execute requests whose senders, rights and forms are drawn, in place of a cluster
+    #[arg(long, conflicts_with_all = OF_USUAL_RUNS, conflicts_with_all = ["colluders", "unequal"])]
+    requests: bool,
     /// A mistake to make in the product; `conclave-sim mutants` tries all
     #[arg(long, value_name = "NAME", value_parser = mistake)]
     mistake: Option<&'static Mistake>,
@@ -272,6 +281,7 @@ impl Setting {
             lost_journals: self.lost_journals,
             plain: self.plain,
             colluders: self.colluders,
+            requests: self.requests,
         }
     }
 }
@@ -335,7 +345,7 @@ fn main() -> ExitCode {
             list_attacks();
             ExitCode::SUCCESS
         }
-        Command::Mutants { only, protocol, part, seeds, jobs, unaided } => {
+        Command::Mutants { only, protocol, part, seeds, jobs, unaided, renew } => {
             let is_asked = |it: &&Mistake| {
                 protocol.is_none_or(|of| {
                     (it.shapes[0].protocol, it.shapes[0].relative) == (of.engine(), of.relative())
@@ -348,8 +358,10 @@ fn main() -> ExitCode {
             if unaided {
                 return hunt_unaided(&all, seeds, jobs.unwrap_or_else(cores));
             }
-            let found = mutants::search_all(&all, seeds, jobs.unwrap_or_else(cores), &show);
-            judge(&found)
+            catch(&all, seeds, jobs.unwrap_or_else(cores), renew).unwrap_or_else(|error| {
+                eprintln!("conclave-sim: {error}");
+                ExitCode::from(6)
+            })
         }
         Command::Leaders { seeds } => {
             print_line!("{}", scenario::leaders::table(seeds));
@@ -357,6 +369,33 @@ fn main() -> ExitCode {
         }
         Command::Scenario { name, .. } => play(name.as_deref()),
     }
+}
+
+fn catch(
+    mistakes: &[&'static Mistake],
+    seeds: u64,
+    jobs: usize,
+    renew: bool,
+) -> Result<ExitCode, String> {
+    let mut stored = StoredSeeds::load()?;
+    let found = mutants::search_all(mistakes, &stored, seeds, jobs, &show);
+    let code = judge(&found);
+    let caught =
+        found.iter().filter_map(|it| Some((it.mistake.name.to_owned(), it.caught.as_ref()?.seed)));
+    let new = Vec::from_iter(caught.filter(|(name, seed)| stored.0.get(name) != Some(seed)));
+    let count = new.len();
+    print_line!(
+        "caught by their stored seeds: {}",
+        found.iter().filter(|it| it.caught.is_some()).count() - count
+    );
+    if renew {
+        stored.0.extend(new);
+        stored.save()?;
+        print_line!("seeds renewed: {count}");
+    } else if count > 0 {
+        print_line!("seeds that had to be searched for: {count}; `make seeds` stores them");
+    }
+    Ok(code)
 }
 
 /// Hunts for each mistake as somebody would who does not know of it, and prints the seconds of all threads together.
@@ -482,8 +521,14 @@ fn show_plan(seed: u64, options: &Options) {
 
 fn run_one(seed: u64, setting: &Setting, trace: Option<PathBuf>) -> ExitCode {
     let options = setting.options();
-    if options.colluders.is_none() {
-        show_plan(seed, &options);
+    match RunKind::of(seed, &options) {
+        RunKind::Cluster => show_plan(seed, &options),
+        RunKind::Colluders(count) => print_line!("seed {seed}: {count} of 4 replicas collude"),
+        RunKind::Requests => {
+            print_line!(
+                "seed {seed}: one ledger executes drawn requests; times in the trace are heights"
+            )
+        }
     }
     let writer = match writer(trace.as_ref()) {
         Ok(writer) => writer,
@@ -627,7 +672,8 @@ fn report(found: &Found, order: &Hunt, setting: &Setting) -> ExitCode {
     let among =
         if setting.protocol.engine() == Protocol::Pbft { "" } else { " of this protocol's own" };
     print_line!("{} marks reached, {}{among} never", found.coverage.reached().len(), missing.len());
-    for mark in missing {
+    // Most marks need agreement.
+    for mark in missing.iter().filter(|_| !setting.requests) {
         print_line!(
             "  never reached: {}{}",
             mark.name,
@@ -636,7 +682,13 @@ fn report(found: &Found, order: &Hunt, setting: &Setting) -> ExitCode {
     }
     for finding in &found.findings {
         print_line!("seed {}: {}", finding.seed, finding.violation);
-        print_line!("  conclave-sim run --seed {}{}", finding.seed, setting.options().arguments());
+        let mut options = setting.options();
+        match RunKind::of(finding.seed, &options) {
+            RunKind::Cluster => {}
+            RunKind::Colluders(count) => options.colluders = Some(count),
+            RunKind::Requests => options.requests = true,
+        }
+        print_line!("  conclave-sim run --seed {}{}", finding.seed, options.arguments());
     }
     if found.findings.is_empty() {
         print_line!("no violations");

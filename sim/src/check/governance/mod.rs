@@ -1,46 +1,56 @@
-//! Governance: whatever changes members, owners, clients or limits was permitted.
+//! Governance: every key has exactly its rights, and whatever changes members, owners, clients or limits was permitted.
 //!
 //! The check keeps a model of its own, which it builds from the requests of each block and from whether they were
-//! denied. It shares no code with the registry. It does not judge denials, except that the world waits for passed
-//! changes to take effect. No run lasts a day, so nothing expires in the model.
+//! denied. It shares no code with the registry. It judges a denial only if that is about rights or seals, but the world waits for
+//! passed changes to take effect.
 
 mod clients;
+mod owners;
 mod replicas;
+mod rights;
 mod seals;
+mod votes;
+
+pub(super) use self::clients::entry_of;
 
 use self::clients::Clients;
+use self::owners::Owners;
 use self::replicas::Replicas;
+use self::rights::Holder;
+use self::votes::Proposal;
 use super::{Check, Fact, Roles};
+use crate::structure::decode;
 use conclave_consensus::common::join::Join;
 use conclave_consensus::common::message::{Change, SignedRequest};
 use conclave_consensus::common::outcome::Outcome;
-use conclave_consensus::common::types::{ClientId, Epoch, ReplicaId, Sequence};
+use conclave_consensus::common::types::{ClientId, Epoch, Sequence};
 use conclave_consensus::common::version::ClusterVersion;
-use conclave_consensus::common::wire;
 use conclave_consensus::execution::executor::Executed;
 use conclave_consensus::execution::governance::extended;
 use conclave_consensus::execution::governance::{Motion, Notice, Operation, Reply};
+use conclave_consensus::execution::registry::Registry;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::VerifyingKey;
-use conclave_crypto::signature::Signed;
-use std::collections::{BTreeMap, BTreeSet};
+use conclave_crypto::signature::{Signable, Signed};
+use std::collections::BTreeMap;
+
+const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
 /// The model.
 #[derive(Default)]
 pub(super) struct Governance {
     judged: Sequence,
+    /// The time of that block.
+    now_ms: u64,
     replicas: Replicas,
     clients: Clients,
-    owners: BTreeMap<ReplicaId, ClientId>,
-    /// The keys that replicas have named as their next owners.
-    named: BTreeMap<ReplicaId, ClientId>,
-    /// The motion and the approvals of each proposal that has not passed.
-    proposals: BTreeMap<Digest, (Option<Motion>, BTreeSet<ClientId>)>,
+    owners: Owners,
+    proposals: BTreeMap<Digest, Proposal>,
     seals: seals::Seals,
+    /// The digest of the part that a recovery writes next.
+    due_part: Option<Digest>,
     /// The cluster's version, once it has switched.
     version: Option<ClusterVersion>,
-    /// The proposals whose keys became clients from version 3 on. They must have been closed before.
-    defeated: BTreeSet<Digest>,
 }
 
 impl Check for Governance {
@@ -49,20 +59,17 @@ impl Check for Governance {
     }
 
     fn see(&mut self, fact: &Fact<'_>, roles: &Roles) -> Result<(), String> {
-        match fact {
+        match *fact {
             Fact::Executed { replica, executed }
-                if roles.is_sound(*replica) && executed.header.height > self.judged =>
+                if roles.is_sound(replica) && executed.header.height > self.judged =>
             {
-                self.judged = executed.header.height;
+                if std::mem::replace(&mut self.judged, executed.header.height) == Sequence(0) {
+                    self.clients = Clients::of(&roles.genesis);
+                }
                 self.block(executed, roles).map_err(|what| format!("block {}: {what}", self.judged))
             }
-            Fact::Governed { state } => {
-                let mut owners = state.ownerships.iter();
-                match owners.find(|(id, it)| it.owner != self.owners.get(id).copied()) {
-                    Some((id, _)) => Err(format!("r{id} has an owner that nobody gave it")),
-                    None => Ok(()),
-                }
-            }
+            Fact::Governed { registry, .. } => self.compare(registry),
+            Fact::Advised { sender, inquiry, found } => self.judge_advice(sender, inquiry, found),
             _ => Ok(()),
         }
     }
@@ -75,79 +82,102 @@ impl Check for Governance {
 impl Governance {
     fn block(&mut self, block: &Executed, roles: &Roles) -> Result<(), String> {
         let epoch = block.header.epoch;
-        if roles.epochs.is_governed(epoch) {
-            for (request, result) in block.batch.requests.iter().zip(&block.results) {
-                if let Ok(outcome) = wire::decode(&result.outcome, wire::FRAME_BYTES_MAX) {
-                    self.request(request, &outcome, epoch, roles)?;
-                }
+        self.now_ms = block.header.timestamp.0;
+        self.replicas.pass_time(self.now_ms);
+        self.owners.pass_time(self.now_ms);
+        self.settle();
+        for (index, (request, result)) in
+            block.batch.requests.iter().zip(&block.results).enumerate()
+        {
+            let at_index = |what| format!("request {index}: {what}");
+            let Some(outcome) = decode(&result.outcome) else { continue };
+            self.judge_rights(request, &outcome).map_err(at_index)?;
+            if let Outcome::Executed(result) = outcome {
+                self.request(request, &result, epoch, roles).map_err(at_index)?;
+                self.settle();
             }
         }
-        let change = block.batch.change.as_ref().filter(|_| block.header.next_epoch != epoch);
-        if let Some(Change::Version(switch)) = change {
-            self.version = Some(switch.version);
-        }
-        match change {
-            Some(Change::Version(_)) if !roles.epochs.is_governed(epoch) => {
-                self.replicas = Replicas::of(&roles.genesis);
-                self.clients = Clients::of(&roles.genesis);
+        match block.batch.change.as_ref().filter(|_| block.header.next_epoch != epoch) {
+            Some(Change::Version(switch)) => {
+                if self.version.is_none() {
+                    self.replicas = Replicas::of(&roles.genesis);
+                }
+                self.version = Some(switch.version);
             }
             Some(Change::Configure(configure)) => {
                 self.replicas.configure(configure, roles)?;
-                self.owners.retain(|id, _| self.replicas.get(*id).is_some());
+                self.settle();
             }
-            Some(Change::Version(_) | Change::Rejoin(_)) | None => {}
+            Some(Change::Rejoin(_)) | None => {}
         }
         Ok(())
+    }
+
+    /// Lets the owners follow a change of the replicas, and the votes a change of the owners.
+    fn settle(&mut self) {
+        self.replicas.take_rotated().into_iter().for_each(|id| self.owners.on_rotation(id));
+        self.owners.retain(|id| self.replicas.get(id).is_some());
+        self.drop_lapsed_votes();
+    }
+
+    fn compare(&self, registry: &Registry) -> Result<(), String> {
+        require(self.clients.agree_with(registry), "the clients are not those that were added")?;
+        let Some(state) = registry.governance() else { return Ok(()) };
+        let extended = registry.extended_proposals();
+        self.compare_proposals(&state.proposals, &state.closed)?;
+        self.compare_proposals(&extended.open, &extended.closed)?;
+        let owners = state.ownerships.iter().filter_map(|(id, it)| Some((*id, it.owner?)));
+        let are_same =
+            owners.eq(self.owners.all()) && state.owners() == self.all_owners().collect();
+        require(are_same, "the owners are not those that were named")?;
+        require(
+            state.learners.values().map(|it| &it.member).eq(self.replicas.learners()),
+            "the learners are not those that were admitted",
+        )
     }
 
     fn request(
         &mut self,
         request: &SignedRequest,
-        outcome: &Outcome,
+        result: &[u8],
         epoch: Epoch,
         roles: &Roles,
     ) -> Result<(), String> {
-        let sender = request.key().client;
-        if matches!(outcome, Outcome::Refused(_)) {
+        let (sender, operations) = (request.key().client, request.operations().unwrap_or_default());
+        let extended = extended::Operation::decode(operations);
+        if let Some((operation, reply)) = extended.as_ref().zip(extended::Reply::decode(result)) {
+            return self.extended(sender, operation, &reply, &roles.genesis.cluster());
+        }
+        let Some(reply) = Reply::decode(result).filter(|it| !matches!(it, Reply::Denied(_))) else {
             return Ok(());
-        }
-        let is_owner = self.owners.values().any(|owner| *owner == sender);
-        if !is_owner && !self.clients.knows(&sender) && self.replicas.with_key(&sender).is_none() {
-            return Err("a request of a revoked or unknown key is executed".to_owned());
-        }
-        let Outcome::Executed(result) = outcome else { return Ok(()) };
-        let mut operation = request.operations().and_then(Operation::decode);
-        match (
-            request.operations().and_then(extended::Operation::decode),
-            extended::Reply::decode(result),
-        ) {
-            (Some(operation), Some(reply)) => return self.extended(&operation, &reply),
-            // The application's model judges the motion and the limit.
-            (Some(extended::Operation::Propose(_)), None) => {
-                self.proposals.insert(request.digest(), (None, BTreeSet::new()));
-                operation = Some(Operation::Approve(request.digest()));
+        };
+        match extended {
+            Some(extended::Operation::AddLimitedClient(client)) => {
+                require(self.has(ClusterVersion::FIFTH), "a client is limited before version 5")?;
+                self.operation(sender, request.digest(), client.unlimited())?;
+                self.clients.limit(client.join.value.key, client.applications);
             }
-            (Some(extended::Operation::AddLimitedClient(client)), None) => {
-                operation = Some(client.unlimited())
-            }
-            _ => {}
-        }
-        match operation.zip(Reply::decode(result)) {
-            None | Some((_, Reply::Denied(_))) => Ok(()),
-            Some((operation, reply)) => {
+            Some(_) => self.propose(sender, request.digest(), None),
+            None => {
+                let operation =
+                    Operation::decode(operations).ok_or("a malformed operation takes effect")?;
+                require(
+                    self.has(operation.since()),
+                    "an operation of a later version takes effect",
+                )?;
                 self.operation(sender, request.digest(), operation)?;
-                match reply {
-                    Reply::Voted { proposal, votes, quorum } => {
-                        self.count(proposal, Some((votes as usize, quorum as usize)), epoch, roles)
-                    }
-                    Reply::Deployed { proposal, .. } => self.count(proposal, None, epoch, roles),
-                    _ => Ok(()),
-                }
             }
+        }
+        match reply {
+            Reply::Voted { proposal, votes, quorum } => {
+                self.count(proposal, Some((votes as usize, quorum as usize)), epoch, roles)
+            }
+            Reply::Deployed { proposal, .. } => self.count(proposal, None, epoch, roles),
+            _ => Ok(()),
         }
     }
 
-    /// Judges an operation that was not denied.
+    /// Judges an operation that was not denied, and whose sender is authorized.
     fn operation(
         &mut self,
         sender: ClientId,
@@ -155,46 +185,49 @@ impl Governance {
         operation: Operation,
     ) -> Result<(), String> {
         match operation {
-            Operation::Notice(notice) => return self.notice(sender, notice),
+            Operation::Notice(notice) => self.notice(sender, notice)?,
             Operation::Propose { motion, .. } => {
-                motion.joins().try_for_each(is_signed)?;
-                self.proposals.insert(id, (Some(motion), [sender].into()));
+                motion
+                    .joins()
+                    .try_for_each(|it| self.check_signature(it, motion.owner_join() == Some(it)))?;
+                self.propose(sender, id, Some(motion));
             }
-            Operation::Approve(id) => _ = self.approvals(&id)?.insert(sender),
-            Operation::Withdraw(id) => _ = self.approvals(&id)?.remove(&sender),
+            Operation::Approve(id) => self.approve(sender, id)?,
+            Operation::Withdraw(id) => self.withdraw(sender, id)?,
             Operation::ChangeReplica { replica, key, address, client_address } => {
-                self.owns(sender, replica)?;
-                key.as_ref().map_or(Ok(()), is_signed)?;
-                let key = key.map(|join| join.value.key);
-                return self.replicas.change(replica, key, address, client_address);
+                if let Some(join) = &key {
+                    self.replicas.check_organization(replica, &join.value)?;
+                    self.enter(join)?;
+                    self.owners.take_notice(replica, join.value.key);
+                }
+                self.replicas.change(
+                    replica,
+                    key.map(|it| it.value.key),
+                    (address, client_address),
+                    self.now_ms,
+                )?;
             }
             Operation::DecideOwner { replica, owner, confirm } => {
-                self.owns(sender, replica)?;
-                if self.named.remove(&replica) != Some(owner) {
-                    return Err(format!("an owner decides on a key that r{replica} never named"));
-                }
+                require(
+                    self.owners.take_notice(replica, owner),
+                    "an owner decides on a key that was not named",
+                )?;
                 if confirm {
-                    self.owners.insert(replica, owner);
+                    self.owners.set(replica, owner);
                 }
             }
             Operation::AddClient { join, role, prefix } => {
-                is_signed(&join)?;
-                for (id, (motion, _)) in &self.proposals {
-                    if self.version >= Some(ClusterVersion::THIRD)
-                        && motion
-                            .iter()
-                            .flat_map(Motion::joins)
-                            .any(|it| it.value.key == join.value.key)
-                    {
-                        self.defeated.insert(*id);
-                    }
-                }
-                let owns = self.owns_a_replica_of(sender, &join.value.organization);
-                return self.clients.add((sender, owns), &join.value, role, prefix);
+                self.enter(&join)?;
+                self.clients.add(entry_of(&join.value, role, &prefix), Some(sender))?;
             }
-            Operation::RemoveClient { key, .. } => self.clients.remove(&key),
-            Operation::Anchor(all) if all.windows(2).any(|it| it[0].hash() != it[1].parent) => {
-                return Err("an owner anchors headers that are not a chain".to_owned());
+            Operation::RemoveClient { key, with_added } => self.clients.remove(key, with_added),
+            Operation::Anchor(all) => {
+                let is_chain = all.windows(2).all(|it| it[0].hash() == it[1].parent);
+                require(is_chain, "an owner anchors headers that are not a chain")?;
+            }
+            Operation::Recover(part) => {
+                let is_due = self.due_part.replace(part.next) == Some(part.digest());
+                require(is_due, "an owner recovers rows for which no quorum has voted")?;
             }
             Operation::Show
             | Operation::ShowEvidence(_)
@@ -202,129 +235,65 @@ impl Governance {
             | Operation::NameClient { .. }
             | Operation::ListNames(_)
             | Operation::ListApplications
-            | Operation::ListDeployRuns(_)
-            | Operation::Anchor(_)
-            | Operation::Recover(_) => {}
+            | Operation::ListDeployRuns(_) => {}
         }
         Ok(())
     }
 
     fn notice(&mut self, sender: ClientId, notice: Notice) -> Result<(), String> {
-        let id = self.replicas.with_key(&sender).ok_or("a client sends a replica's notice")?;
+        let id = self.replicas.with_key(&sender).expect("only a replica is authorized");
         match notice {
             Notice::Ready => self.replicas.ready(id),
-            Notice::Owner { owner, .. } => {
-                is_signed(&owner)?;
-                let key = owner.value.key;
-                if *self.owners.entry(id).or_insert(key) != key {
-                    self.named.insert(id, key);
-                }
+            Notice::Owner { number, owner } => {
+                self.check_signature(&owner, true)?;
+                self.check_owner_key(&owner.value.key)?;
+                self.replicas.check_organization(id, &owner.value)?;
+                self.owners.on_notice((id, sender), number, owner.value.key, self.now_ms)?;
             }
         }
         Ok(())
     }
 
-    /// Compares the votes and the quorum that execution reports with those of the model, and passes the proposal if
-    /// execution did. The last vote of a deployment reports neither.
-    fn count(
-        &mut self,
-        id: Digest,
-        reported: Option<(usize, usize)>,
-        epoch: Epoch,
-        roles: &Roles,
-    ) -> Result<(), String> {
-        let approvals = self.approvals(&id)?.clone();
-        let voters = roles.epochs.voters(epoch).members().iter();
-        let owners = voters.clone().filter_map(|voter| self.owners.get(&voter.id));
-        let counted = owners.filter(|owner| approvals.contains(owner)).count();
-        let mut needed = roles.epochs.quorum(epoch);
-        if let Some((deploy, _)) =
-            self.proposals.get(&id).and_then(|it| it.0.as_ref()?.deployment())
-        {
-            let has_voted = |id| self.owners.get(id).is_some_and(|it| approvals.contains(it));
-            let awaited =
-                voters.filter(|it| !deploy.without.contains(&it.id) && !has_voted(&it.id));
-            needed = needed.max(counted + awaited.count());
+    /// Judges a key that becomes a client's or a replica's without a vote. From version 3 on, any proposal that names it must
+    /// have been closed before.
+    fn enter(&mut self, join: &Signed<Join>) -> Result<(), String> {
+        if self.has(ClusterVersion::THIRD) {
+            self.proposals.retain(|_, it| {
+                it.motion.iter().flat_map(Motion::joins).all(|it| it.value.key != join.value.key)
+            });
         }
-        let (votes, quorum) = reported.unwrap_or((needed, needed));
-        if votes > counted || quorum != needed {
-            return Err(format!(
-                "a proposal has {votes} of {quorum} votes, where present owners gave {counted} of {needed}"
-            ));
-        }
-        match self.proposals.remove(&id) {
-            Some((motion, _)) if votes >= quorum => {
-                motion.map_or(Ok(()), |it| self.pass(it, roles))
-            }
-            open => {
-                self.proposals.extend(open.map(|open| (id, open)));
-                Ok(())
-            }
-        }
+        self.check_signature(join, false).and(self.check_new_key(&join.value.key))
     }
 
-    fn pass(&mut self, motion: Motion, roles: &Roles) -> Result<(), String> {
-        match motion {
-            Motion::AddReplica { join, seating, concentrates } => {
-                self.clients.set_organization(&join.value.organization, None, None)?;
-                self.replicas.admit(&join.value, seating, concentrates)?;
-            }
-            Motion::AddOrganization { join, seating, concentrates, keys } => {
-                let (owner, writer) = (keys.owner.value.key, keys.client_entry());
-                self.clients.set_organization(
-                    &writer.organization,
-                    Some(vec![writer.prefix.clone()]),
-                    None,
-                )?;
-                self.clients.add((owner, true), &keys.client.value, writer.role, writer.prefix)?;
-                self.replicas.admit(&join.value, seating, concentrates)?;
-                self.owners.extend(join.value.seat.map(|seat| (seat.id, owner)));
-            }
-            Motion::RemoveReplica { replica, concentrates } => {
-                self.replicas.remove(replica, concentrates, roles);
-                self.owners.retain(|id, _| self.replicas.get(*id).is_some());
-            }
-            Motion::SetOrganization { name, prefixes, owner, .. } => {
-                self.clients.set_organization(&name, prefixes, owner.map(|it| it.value.key))?;
-            }
-            Motion::RemoveOrganization { name } => self.clients.remove_organization(name),
-            Motion::SetLimit { name, value } => self.replicas.set_limit(name, value),
-            Motion::SetOwner { replica, owner } => _ = self.owners.insert(replica, owner.value.key),
-            // The application's model judges these.
-            Motion::ReservePrefix { .. }
-            | Motion::Deploy(_)
-            | Motion::Suspend { .. }
-            | Motion::Recover { .. }
-            | Motion::Compact { .. }
-            | Motion::DeployBuild { .. }
-            | Motion::DeployModule { .. } => {}
-        }
-        Ok(())
+    fn check_new_key(&self, key: &ClientId) -> Result<(), String> {
+        require(self.holder(key) != Some(Holder::Owner), "an owner's key gets another part")?;
+        self.check_owner_key(key)
     }
 
-    fn approvals(&mut self, id: &Digest) -> Result<&mut BTreeSet<ClientId>, String> {
-        if self.defeated.contains(id) {
-            return Err("a key became a client while an open proposal named it".to_owned());
-        }
-        let open = self.proposals.get_mut(id).ok_or("a vote counts for no open proposal")?;
-        Ok(&mut open.1)
+    /// In version 2, a client may take a key just before the last vote that gives it another part.
+    fn check_owner_key(&self, key: &ClientId) -> Result<(), String> {
+        let is_clients = self.has(ClusterVersion::THIRD) && self.clients.get(key).is_some();
+        require(
+            !is_clients && !self.replicas.have_used(key),
+            "a client's or a replica's key gets another part",
+        )
     }
 
-    fn owns(&self, sender: ClientId, replica: ReplicaId) -> Result<(), String> {
-        if self.owners.get(&replica) == Some(&sender) {
-            return Ok(());
-        }
-        Err(format!("a key that does not own r{replica} acts as its owner"))
+    fn check_signature(&self, join: &Signed<Join>, becomes_owner: bool) -> Result<(), String> {
+        let is_signed = is_signed_by(join, &join.value.key, &Digest::ZERO)
+            || (becomes_owner && self.has(ClusterVersion::THIRD) && Join::is_for_owner(join));
+        require(is_signed, "a key enters without its signature")
     }
 
-    fn owns_a_replica_of(&self, sender: ClientId, organization: &str) -> bool {
-        let owned = self.owners.iter().filter(|(_, owner)| **owner == sender);
-        owned.filter_map(|(id, _)| self.replicas.get(*id)).any(|it| it.organization == organization)
+    fn has(&self, version: ClusterVersion) -> bool {
+        self.version >= Some(version)
     }
 }
 
-fn is_signed(join: &Signed<Join>) -> Result<(), String> {
-    let key = VerifyingKey::try_from(&join.value.key).ok();
-    let signed = key.filter(|key| join.verify(key, &Digest::ZERO).is_ok());
-    signed.map(drop).ok_or_else(|| "a key enters without its signature".to_owned())
+fn is_signed_by<T: Signable>(signed: &Signed<T>, key: &ClientId, cluster: &Digest) -> bool {
+    VerifyingKey::try_from(key).is_ok_and(|key| signed.verify(&key, cluster).is_ok())
+}
+
+fn require(holds: bool, otherwise: &str) -> Result<(), String> {
+    if holds { Ok(()) } else { Err(otherwise.to_owned()) }
 }

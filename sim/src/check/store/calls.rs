@@ -1,24 +1,24 @@
 //! The replies that the [`Model`] gives to calls. It knows whether a call is refused, and not with which error.
 
 use super::model::{Draft, Lease, Model};
+use super::rights::Rights;
 use conclave_consensus::execution::kv::Relation;
 use conclave_consensus::execution::kv::call::{
-    Bounds, Call, Compare, DeleteResult, Entry, KeyRange, LeaseCall, LeaseId, LeaseResponse, Op,
-    OpResult, PutLease, PutResult, Range, RangeResult, Renewal, Reply, Response, Revision, SortBy,
-    Target, TxnResult,
+    Bounds, Call, Compare, DeleteResult, Entry, LeaseCall, LeaseId, LeaseResponse, Op, OpResult,
+    PutLease, PutResult, Range, RangeResult, Renewal, Reply, Response, Revision, SortBy, Target,
+    TxnResult,
 };
 use conclave_consensus::execution::sessions::RequestPosition;
-use conclave_crypto::envelope::Envelope;
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
-/// The shortest time to live, seconds.
+/// The shortest and the longest time to live, seconds.
 const TTL_S_MIN: u64 = 2;
+const TTL_S_MAX: u64 = 9_000_000_000;
 
 /// The circumstances of a call.
 pub(super) struct Caller<'a> {
-    /// The prefix of the client, which may write.
-    pub prefix: &'a [u8],
+    pub rights: &'a Rights,
     pub position: RequestPosition,
     /// When the request was first sent, microseconds.
     pub sent: u64,
@@ -32,15 +32,15 @@ impl Model {
         let response = match call {
             Call::Barrier => Response::Barrier { compacted: self.compacted },
             Call::Op(op) => {
-                require(is_authorized(op, caller.prefix) && self.is_open_to(op))?;
+                require(self.permits(op, caller.rights))?;
                 let mut draft = self.draft(caller.position.height);
-                let result = run(&mut draft, op, caller.prefix)?;
+                let result = run(&mut draft, op, &caller.rights.client.prefix)?;
                 let writes = draft.finish();
                 self.commit(writes);
                 Response::Op(result)
             }
             Call::Compact(revision) => {
-                require(caller.prefix.is_empty())?;
+                require(caller.rights.covers(b""))?;
                 require(self.compacted < *revision && *revision <= self.revision)?;
                 self.compacted = *revision;
                 Response::Compacted
@@ -50,28 +50,17 @@ impl Model {
         Some(Reply { revision: self.revision, response })
     }
 
-    /// Whether no branch reaches into an application, or puts a plain value under a seal.
-    fn is_open_to(&self, op: &Op) -> bool {
-        match op {
-            Op::Range(_) => true,
-            Op::Put(put) => {
-                let is_plain = put.value.as_ref().is_some_and(|it| Envelope::parse(it).is_none());
-                !(self.is_closed(&put.key)
-                    || is_plain && self.sealed.iter().any(|it| it.contains(&put.key)))
-            }
-            Op::Delete(delete) => {
-                !self.is_closed(&delete.keys.from)
-                    && !self.closed.iter().any(|it| delete.keys.contains(&it.from))
-            }
-            Op::Txn(txn) => txn.then.iter().chain(&txn.otherwise).all(|op| self.is_open_to(op)),
-        }
-    }
-
     fn lease_call(&mut self, call: &LeaseCall, caller: &Caller<'_>) -> Option<LeaseResponse> {
-        let Caller { prefix, position: renewal, sent, chosen } = *caller;
+        let Caller { rights, position: renewal, sent, chosen } = *caller;
+        let prefix = &rights.client.prefix;
+        require(
+            rights.covers(prefix)
+                || matches!(call, LeaseCall::Inspect { .. } | LeaseCall::List { .. }),
+        )?;
         Some(match call {
             LeaseCall::Grant { lease, ttl_s } => {
                 let lease = lease.or(chosen).filter(|lease| !self.leases.contains_key(lease))?;
+                require(lease != LeaseId(0) && *ttl_s <= TTL_S_MAX)?;
                 let (ttl_s, prefix) = (TTL_S_MIN.max(*ttl_s), prefix.to_vec());
                 let votes = BTreeSet::new();
                 self.leases.insert(lease, Lease { ttl_s, prefix, renewal, sent, votes });
@@ -119,22 +108,12 @@ fn require(condition: bool) -> Option<()> {
     condition.then_some(())
 }
 
-/// Whether all writes of all branches stay within a prefix.
-fn is_authorized(op: &Op, prefix: &[u8]) -> bool {
-    match op {
-        Op::Range(_) => true,
-        Op::Put(put) => put.key.starts_with(prefix),
-        Op::Delete(delete) => {
-            let (KeyRange { from, to }, end) = (&delete.keys, KeyRange::prefix(prefix).to);
-            from.starts_with(prefix) && (end.is_none() || (to.is_some() && *to <= end))
-        }
-        Op::Txn(txn) => txn.then.iter().chain(&txn.otherwise).all(|op| is_authorized(op, prefix)),
-    }
-}
-
 fn run(draft: &mut Draft<'_>, op: &Op, prefix: &[u8]) -> Option<OpResult> {
     Some(match op {
-        Op::Range(range) => OpResult::Range(read(range, draft.range(&range.keys))),
+        Op::Range(range) => {
+            require(range.revision.is_none_or(|it| draft.is_at(it)))?;
+            OpResult::Range(read(range, draft.range(&range.keys)))
+        }
         Op::Put(put) => {
             let old = draft.get(&put.key);
             let value = put.value.clone().or_else(|| Some(old.as_ref()?.value.clone()))?;

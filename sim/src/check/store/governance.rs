@@ -6,16 +6,24 @@ use conclave_consensus::execution::kv::KeyChange;
 use conclave_consensus::execution::kv::call::{KeyRange, Revision};
 use conclave_crypto::digest::Digest;
 
+/// The bytes by which a module imports the function that emits an event.
+const EMIT: &[u8] = b"conclave\x04emit";
+
 impl Reference {
     /// Applies the changes that a call, a deployment or a recovery lists in its result. They take one revision.
-    pub(super) fn apply(&mut self, changes: Vec<(Vec<u8>, KeyChange)>) -> Result<(), Broken> {
+    pub(super) fn apply(
+        &mut self,
+        operations: &[u8],
+        changes: Vec<(Vec<u8>, KeyChange)>,
+    ) -> Result<(), Broken> {
+        let must_be_new = matches!(Operation::decode(operations), Some(Operation::Recover(_)));
         let mut draft = self.model.draft(self.height);
         for (key, change) in changes {
             let KeyChange::Put { version, value } = change else {
                 draft.delete(&key);
                 continue;
             };
-            if draft.put(&key, value, None) != version {
+            if draft.put(&key, value, None) != version || (must_be_new && version > 1) {
                 let (height, key) = (self.height, key.escape_ascii());
                 return Err((RESULTS, format!("block {height} gives {key} version {version}")));
             }
@@ -23,6 +31,20 @@ impl Reference {
         let writes = draft.finish();
         self.model.commit(writes);
         Ok(())
+    }
+
+    /// No key is both sealed and an application's.
+    pub(super) fn judge_prefixes(&self) -> Result<(), Broken> {
+        let overlaps = |seal: &&KeyRange| {
+            self.model.closed.iter().any(|it| it.contains(&seal.from) || seal.contains(&it.from))
+        };
+        match self.model.sealed.iter().find(overlaps) {
+            Some(seal) => Err((
+                RESULTS,
+                format!("{} is sealed and overlaps an application", seal.from.escape_ascii()),
+            )),
+            None => Ok(()),
+        }
     }
 
     /// Follows the decisions that seal or close a prefix, or compact the store.
@@ -33,14 +55,12 @@ impl Reference {
         {
             self.model.sealed.push(KeyRange::prefix(signed.value.prefix.as_str()));
         }
-        match Operation::decode(operations) {
-            Some(Operation::Propose { motion, .. }) => _ = self.proposals.insert(request, motion),
-            Some(Operation::AddClient { join, prefix, .. })
-                if Reply::decode(result) == Some(Reply::Done) =>
-            {
-                _ = self.added_prefixes.insert(join.value.key, prefix)
-            }
-            _ => {}
+        if let Some(Operation::Propose { motion, evidence }) = Operation::decode(operations) {
+            self.emitting.extend(motion.module().filter(|it| {
+                *it == conclave_module::digest(&evidence)
+                    && evidence.windows(EMIT.len()).any(|it| it == EMIT)
+            }));
+            self.proposals.insert(request, motion);
         }
         let (passed, deploys) = match Reply::decode(result) {
             Some(Reply::Voted { proposal, votes, quorum }) if votes >= quorum => (proposal, false),
@@ -53,11 +73,15 @@ impl Reference {
                 model.compacted = model.compacted.max(Revision(revision))
             }
             Some(Motion::ReservePrefix { prefix, .. }) => {
-                model.closed.push(KeyRange::prefix(prefix.as_str()))
+                model.close(&prefix, model.is_closed(prefix.as_bytes()))
             }
-            Some(motion) if deploys => model
-                .closed
-                .extend(motion.deployment().map(|(it, _)| KeyRange::prefix(it.prefix.as_str()))),
+            Some(motion) if deploys => {
+                let has_events = motion.module().is_some_and(|it| self.emitting.contains(&it));
+                motion
+                    .deployment()
+                    .into_iter()
+                    .for_each(|(it, _)| model.close(&it.prefix, has_events));
+            }
             _ => {}
         }
     }

@@ -10,6 +10,7 @@ use conclave_consensus::execution::kv::call::{
     KeyRange, LeaseId, LeaseResponse, Reply, Response, Revision,
 };
 use conclave_consensus::execution::leases::Vote;
+use conclave_consensus::execution::sessions::RequestPosition;
 use conclave_crypto::reached;
 
 impl Reference {
@@ -22,6 +23,11 @@ impl Reference {
     /// The leases that exist.
     pub(crate) fn leases(&self) -> impl Iterator<Item = LeaseId> {
         self.model.leases.keys().copied()
+    }
+
+    /// The request that last renewed or granted a lease.
+    pub(crate) fn renewal(&self, lease: LeaseId) -> Option<RequestPosition> {
+        self.model.leases.get(&lease).map(|it| it.renewal)
     }
 
     /// The create revision of a key, if it was the oldest under `prefix` at this revision.
@@ -59,6 +65,10 @@ impl Reference {
     ) -> Result<(), Broken> {
         let (voters, height) = (roles.epochs.voters(header.epoch), header.height);
         let voter = voters.members().iter().find(|voter| voter.key == request.key().client);
+        // A client's vote is refused as a malformed transaction.
+        if self.rights(request, roles).is_some() && tagged::split(result).is_none() {
+            return Ok(());
+        }
         let vote = request.operations().and_then(Vote::decode);
         let vote = vote.filter(|vote| vote.voters == header.membership);
         let mut ended = Vec::new();

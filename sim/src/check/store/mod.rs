@@ -8,6 +8,7 @@ mod governance;
 mod leases;
 mod model;
 mod reads;
+mod rights;
 mod timers;
 mod watches;
 
@@ -16,10 +17,13 @@ pub use watches::Watcher;
 
 use self::calls::Caller;
 use self::model::Model;
+use self::rights::Rights;
+use super::entries::ClientEntries;
 use super::{Fact, Roles};
+use crate::structure::decode;
 use conclave_consensus::common::message::{Batch, BlockHeader, Change, SignedRequest};
 use conclave_consensus::common::outcome::{Outcome, Refusal};
-use conclave_consensus::common::types::{ClientId, Epoch, Sequence};
+use conclave_consensus::common::types::{Epoch, Sequence};
 use conclave_consensus::common::{tagged, wire};
 use conclave_consensus::execution::governance::Motion;
 use conclave_consensus::execution::kv::call::{
@@ -31,7 +35,7 @@ use conclave_consensus::execution::kv::{
 use conclave_consensus::execution::ledger::BlockResult;
 use conclave_consensus::execution::sessions::RequestPosition;
 use conclave_crypto::digest::Digest;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Every call and every vote has the result that the model gives it.
 pub const RESULTS: &str = "results equal the model's";
@@ -79,8 +83,9 @@ pub struct Reference {
     timers: timers::Timers,
     /// The motions that were proposed and have not passed.
     proposals: BTreeMap<Digest, Motion>,
-    /// The prefixes of the clients that are not in the genesis.
-    added_prefixes: BTreeMap<ClientId, Vec<u8>>,
+    /// The digests of the proposed modules that have events.
+    emitting: BTreeSet<Digest>,
+    clients: ClientEntries,
 }
 
 impl Reference {
@@ -97,7 +102,8 @@ impl Reference {
             has_gaps: prunes,
             timers: timers::Timers::default(),
             proposals: BTreeMap::new(),
-            added_prefixes: BTreeMap::new(),
+            emitting: BTreeSet::new(),
+            clients: ClientEntries::default(),
         }
     }
 
@@ -163,15 +169,17 @@ impl Reference {
                 continue;
             };
             match tagged::split(operations) {
-                None => self.transaction(operations, &result)?,
+                None => self.transaction(request, &result, roles)?,
                 Some(_) if !roles.epochs.is_governed(header.epoch) => {}
                 Some((tagged::CALL, _)) => {
                     self.call(request, &result, RequestPosition { height, index }, roles)?;
                 }
                 Some((tagged::LEASES, _)) => self.vote(request, &result, header, roles, now)?,
                 Some(_) => {
-                    self.apply(changes(request, &stored.outcome))?;
+                    self.apply(operations, changes(request, &stored.outcome))?;
+                    self.clients.follow(request, &result);
                     self.govern(request.digest(), operations, &result);
+                    self.judge_prefixes()?;
                 }
             }
         }
@@ -183,15 +191,39 @@ impl Reference {
         Ok(())
     }
 
-    /// Applies the branch that a transaction took, and judges its ranges and its test whether a key exists.
+    /// The rights of a request's sender; `None` if it never was a client.
+    fn rights(&self, request: &SignedRequest, roles: &Roles) -> Option<Rights> {
+        let client = self.clients.get(request.key().client, &roles.genesis)?;
+        Some(Rights { client, limits: roles.epochs.limits().clone() })
+    }
+
+    /// Judges whether a transaction may run, its ranges and its test whether a key exists, and applies the branch that it took.
     /// The check of linearizability judges the rest.
-    fn transaction(&mut self, operations: &[u8], result: &[u8]) -> Result<(), Broken> {
-        let transaction = wire::decode::<Transaction>(operations, wire::FRAME_BYTES_MAX);
-        let (Ok(transaction), Ok(Answer::Done { succeeded, results })) =
-            (transaction, Answer::decode(result))
+    fn transaction(
+        &mut self,
+        request: &SignedRequest,
+        result: &[u8],
+        roles: &Roles,
+    ) -> Result<(), Broken> {
+        let transaction = request.operations().and_then(decode::<Transaction>);
+        let (Some(transaction), Some(rights), Ok(answer)) =
+            (transaction, self.rights(request, roles), Answer::decode(result))
         else {
             return Ok(());
         };
+        let (succeeded, results) =
+            match (self.model.permits_transaction(&transaction, &rights), answer) {
+                (true, Answer::Done { succeeded, results }) => (succeeded, results),
+                (false, Answer::Refused(_)) | (_, Answer::Refused(Refusal::TooLarge { .. })) => {
+                    return Ok(());
+                }
+                (_, answer) => {
+                    return Err((
+                        RESULTS,
+                        format!("block {} gives {transaction:?} {answer:?}", self.height),
+                    ));
+                }
+            };
         let mut draft = self.model.draft(self.height);
         if let Some(Compare { key, relation: Relation::Greater, target: Target::CreateRevision(0) }) =
             transaction.compares.first()
@@ -229,15 +261,13 @@ impl Reference {
         position: RequestPosition,
         roles: &Roles,
     ) -> Result<(), Broken> {
-        let client = roles.genesis.clients.iter().find(|it| it.key == request.key().client);
         let call = request.operations().and_then(|operations| Call::decode(operations).ok());
-        let prefix = client.map(|it| &it.prefix).or(self.added_prefixes.get(&request.key().client));
-        let (Some(prefix), Some(call)) = (prefix, call) else { return Ok(()) };
+        let (Some(rights), Some(call)) = (self.rights(request, roles), call) else { return Ok(()) };
         let height = position.height;
         let reply = Reply::decode(result)
             .map_err(|error| (RESULTS, format!("a result in block {height}: {error}")))?;
         let chosen = match &reply {
-            // The model knows no limits.
+            // The model knows only the limits of what is written.
             Err(CallError::Refused(Refusal::TooLarge { .. })) => return Ok(()),
             Ok(Reply {
                 response: Response::Lease(LeaseResponse::Granted { lease, .. }), ..
@@ -245,7 +275,7 @@ impl Reference {
             _ => None,
         };
         let sent = self.sent.get(&request.digest()).copied().unwrap_or_default();
-        let caller = Caller { prefix, position, sent, chosen };
+        let caller = Caller { rights: &rights, position, sent, chosen };
         let expected = self.model.call(&call, &caller);
         if reply.as_ref().ok() == expected.as_ref() {
             return Ok(());

@@ -93,6 +93,12 @@ impl Model {
         self.commit(open.map(|key| (key, None)).collect());
     }
 
+    /// Closes an application's prefix, and perhaps that of its events.
+    pub(super) fn close(&mut self, prefix: &str, with_events: bool) {
+        let events = with_events.then(|| format!("{}.events/", prefix.trim_end_matches('/')));
+        self.closed.extend(events.as_deref().into_iter().chain([prefix]).map(KeyRange::prefix));
+    }
+
     /// Whether only an application may change this key.
     pub(super) fn is_closed(&self, key: &[u8]) -> bool {
         self.closed.iter().any(|it| it.contains(key))
@@ -135,6 +141,11 @@ impl Draft<'_> {
     /// The state before the request.
     pub(super) fn model(&self) -> &Model {
         self.model
+    }
+
+    /// Whether the keys, with the writes so far, are those of this revision.
+    pub(super) fn is_at(&self, revision: Revision) -> bool {
+        revision == self.model.revision && self.written.is_empty()
     }
 
     /// The entries of a range before the request.

@@ -311,8 +311,11 @@ impl<'a> Takeover<'a> {
             return;
         }
         self.raft.become_follower();
-        let timeout_ms =
-            self.raft.backed_off_timeout_ms().max(self.state.candidacy.longest_timeout_ms);
+        let own_ms = self.raft.backed_off_timeout_ms();
+        let timeout_ms = own_ms.max(self.state.candidacy.longest_timeout_ms);
+        if timeout_ms > own_ms {
+            reached!("a candidate sits out a longer timeout than its own");
+        }
         let pause_ms = timeout_ms.saturating_mul(SITS_OUT_TIMEOUTS);
         self.state.sits_out_until_ms = self.raft.now_ms.saturating_add(pause_ms);
     }

@@ -9,7 +9,7 @@ use crate::clients::client::client_session::{
 use crate::clients::frames::client_wire::ClientFrame;
 use crate::common::message::SignedRequest;
 use crate::common::outcome::{Outcome, Refusal};
-use conclave_crypto::reached;
+use conclave_crypto::{mistake, reached};
 
 impl<C: Callers> ClientCore<C> {
     /// Takes a request to be ordered. It waits without a number until the session has capacity.
@@ -252,7 +252,8 @@ impl<C: Callers> ClientCore<C> {
             | Outcome::Opened { .. }
             | Outcome::Duplicate { .. } => (None, false),
         };
-        if (conflicts || (forgotten.is_some() && !writes))
+        let is_harmless = !writes || mistake!("unknown-write-repeated");
+        if (conflicts || (forgotten.is_some() && is_harmless))
             && let Some(operations) = request.operations()
         {
             reached!("a call is repeated in another session");

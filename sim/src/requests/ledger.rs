@@ -1,0 +1,249 @@
+//! An executor on memory, and the models that judge each of its blocks.
+
+use super::describing::{describe, describe_result, describe_sender};
+use crate::application::{Model, Workload};
+use crate::check::store::Reference;
+use crate::check::{Checks, Fact, Roles};
+use crate::coverage::kinds;
+use crate::fabric::trace::Trace;
+use crate::keys;
+use crate::structure::decode;
+use crate::world;
+use conclave_consensus::agreement::engine::Committed;
+use conclave_consensus::common::membership::Genesis;
+use conclave_consensus::common::message::{Batch, BlockHeader, Change, SignedRequest};
+use conclave_consensus::common::outcome::{Found, Outcome, Refusal};
+use conclave_consensus::common::roster::Roster;
+use conclave_consensus::common::tagged;
+use conclave_consensus::common::types::{ClientId, ReplicaId, Timestamp};
+use conclave_consensus::execution::applications::{self, Failure, Inquiry};
+use conclave_consensus::execution::executor::{Executed, Executor};
+use conclave_consensus::execution::governance::{self, Denial};
+use conclave_consensus::execution::kv::KeyValueStore;
+use conclave_consensus::execution::memory_storage::MemoryStorage;
+use conclave_consensus::execution::registry::Registry;
+use conclave_crypto::digest::Digest;
+use conclave_crypto::simulation;
+use std::io::Write;
+use std::sync::Arc;
+
+/// A request that a replica serves as a read has the result that it would have in the next block.
+pub const READS: &str = "reads equal ordered requests";
+
+/// The time for the model of the store, microseconds. Votes on leases are drawn too, so none may count as early.
+const AFTER_ALL_LEASES: u64 = u64::MAX / 2;
+
+pub(super) struct Ledger {
+    pub genesis: Arc<Genesis>,
+    pub cluster: Digest,
+    pub workload: Workload,
+    pub storage: Arc<MemoryStorage>,
+    pub executor: Executor<MemoryStorage, KeyValueStore>,
+    pub roster: Roster,
+    pub headers: Vec<BlockHeader>,
+    pub now: Timestamp,
+    pub store: Reference,
+    application: Model,
+    checks: Checks,
+    trace: Trace,
+    requests: u64,
+}
+
+impl Ledger {
+    pub(super) fn new(
+        genesis: Genesis,
+        workload: Workload,
+        seed: u64,
+        lines: Option<Box<dyn Write>>,
+    ) -> Self {
+        let (genesis, storage, mut trace) =
+            (Arc::new(genesis), Arc::new(MemoryStorage::new()), Trace::default());
+        lines.into_iter().for_each(|it| trace.write_to(it));
+        Self {
+            cluster: genesis.cluster(),
+            executor: open(&storage, &genesis, &workload),
+            roster: Roster::of_genesis(&genesis),
+            headers: Vec::new(),
+            now: Timestamp(0),
+            store: Reference::new(false, false),
+            application: Model::new(&workload, &genesis.organizations, seed),
+            checks: Checks::of_execution(Roles::new(Arc::clone(&genesis), [].into(), 0)),
+            requests: 0,
+            genesis,
+            workload,
+            storage,
+            trace,
+        }
+    }
+
+    pub(super) fn height(&self) -> u64 {
+        self.executor.height().0
+    }
+
+    pub(super) fn registry(&self) -> &Registry {
+        self.executor.registry()
+    }
+
+    pub(super) fn has_violation(&self) -> bool {
+        self.checks.violation().is_some()
+    }
+
+    pub(super) fn restart(&mut self) {
+        self.trace.line(self.time(), format_args!("the process restarts"));
+        self.executor = open(&self.storage, &self.genesis, &self.workload);
+    }
+
+    /// Lets time pass in an empty block.
+    pub(super) fn wait(&mut self, ms: u64) {
+        self.now = self.now.plus(ms);
+        self.execute(None, Vec::new());
+    }
+
+    pub(super) fn execute(
+        &mut self,
+        change: Option<Change>,
+        requests: Vec<Arc<SignedRequest>>,
+    ) -> Executed {
+        let read = match &requests[..] {
+            // A replica's vote is never a read.
+            [only] if !only.has_tag(tagged::LEASES) => {
+                only.operations().map(|it| self.read(only.key().client, it))
+            }
+            _ => None,
+        };
+        let batch = Arc::new(Batch::new(self.now, change.is_some(), change, requests));
+        let (sequence, epoch) = (self.executor.height().next(), self.roster.epoch);
+        let block = self.executor.execute(Committed { sequence, epoch, batch, proof: Vec::new() });
+        let block = block.expect("memory can be written").expect("the program has every version");
+        self.record(&block);
+        self.judge(&block);
+        if let Some(read) = read {
+            self.judge_read(&read, &decode(&block.results[0].outcome).expect("our own result"));
+        }
+        block
+    }
+
+    pub(super) fn inquire(&mut self, sender: ClientId, inquiry: &Inquiry) {
+        let found = &self.read(sender, &inquiry.encode());
+        self.see(&Fact::Advised { sender, inquiry, found });
+    }
+
+    pub(super) fn outcome(mut self) -> world::Outcome {
+        self.trace.flush();
+        world::Outcome {
+            violation: self.checks.violation().cloned(),
+            hash: self.trace.hash(),
+            marks: simulation::take_marks(),
+            time: self.time(),
+            frames: 0,
+            boundaries: 0,
+            answered: self.requests,
+            state: format!(
+                "height {}, epoch {}, version {}",
+                self.height(),
+                self.roster.epoch,
+                self.roster.configuration.version
+            ),
+        }
+    }
+
+    fn read(&self, sender: ClientId, operations: &[u8]) -> Found {
+        self.executor.read(&sender, operations).expect("memory can be read")
+    }
+
+    fn record(&mut self, block: &Executed) {
+        self.roster = self.executor.roster();
+        self.headers.push(block.header.clone());
+        self.requests += block.results.len() as u64;
+        self.trace.bytes(block.hash.as_bytes());
+        if self.trace.is_read() {
+            let (time, day) = (self.time(), self.now.0 / governance::DAY_MS);
+            self.trace.line(
+                time,
+                format_args!(
+                    "day {day}, epoch {}, change {:?}",
+                    self.roster.epoch, block.batch.change
+                ),
+            );
+            for (index, (request, result)) in
+                block.batch.requests.iter().zip(&block.results).enumerate()
+            {
+                let key = request.key().client;
+                let sender = describe_sender(self.registry().sender(&key));
+                let result = match decode(&result.outcome).expect("our own result") {
+                    Outcome::Executed(result) => describe_result(&result),
+                    other => format!("{other:?}"),
+                };
+                self.trace.line(
+                    time,
+                    format_args!(
+                        "request {index} of {key:?} (now {sender}): {} -> {result}",
+                        describe(request)
+                    ),
+                );
+            }
+        }
+    }
+
+    fn judge(&mut self, block: &Executed) {
+        let fact = Fact::Executed { replica: 0, executed: block };
+        self.see(&fact);
+        let (registry, loaded) = (self.executor.registry(), &Registry::load(&*self.storage));
+        self.checks.see(&Fact::Governed { registry, loaded }, self.time());
+        let judged =
+            self.application.execute((&block.header, &block.batch, &block.results), &self.genesis);
+        if let Err((property, what)) =
+            judged.and(self.store.see(&fact, self.checks.roles(), AFTER_ALL_LEASES))
+        {
+            self.report(property, what);
+        }
+    }
+
+    /// Compares a read with the same request in the next block.
+    fn judge_read(&mut self, read: &Found, ordered: &Outcome) {
+        let what = match (read, ordered) {
+            (Found::State(read), Outcome::Executed(ordered))
+                if read.answer != *ordered && !is_of_full_block(ordered) =>
+            {
+                format!("a read finds {}", describe_result(&read.answer))
+            }
+            (Found::State(read), Outcome::Refused(Refusal::NotRegistered)) => {
+                format!("an unknown key reads {}", describe_result(&read.answer))
+            }
+            (Found::Elsewhere { .. }, Outcome::Executed(_)) => {
+                "a registered key's read is turned away".to_owned()
+            }
+            _ => return,
+        };
+        self.report(READS, what);
+    }
+
+    fn see(&mut self, fact: &Fact<'_>) {
+        kinds::see(fact);
+        self.checks.see(fact, self.time());
+    }
+
+    fn report(&mut self, property: &'static str, what: String) {
+        self.checks.report(property, what, self.time());
+    }
+
+    /// Traces and violations count a millisecond for each block, so that their time is the height.
+    fn time(&self) -> u64 {
+        self.height() * 1000
+    }
+}
+
+fn open(
+    storage: &Arc<MemoryStorage>,
+    genesis: &Genesis,
+    workload: &Workload,
+) -> Executor<MemoryStorage, KeyValueStore> {
+    let executor =
+        Executor::open(Arc::clone(storage), KeyValueStore, genesis, ReplicaId(0), keys::replica(0));
+    executor.expect("the ledger is whole").with_applications(workload.versions.clone())
+}
+
+fn is_of_full_block(result: &[u8]) -> bool {
+    applications::Answer::decode(result) == Some(Failure::Busy.into())
+        || governance::Reply::decode(result) == Some(governance::Reply::Denied(Denial::BlockFull))
+}
