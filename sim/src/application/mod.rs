@@ -20,20 +20,16 @@ pub use model::{INVARIANT, Model, RESULTS, ROWS};
 
 use self::agenda::Upgrade;
 use crate::check::Violation;
-use crate::hunt::{Finding, Hunt, Until, hunt};
 use crate::operators::Wish;
 use crate::plan::short::Length;
 use crate::plan::{Options, Plan};
 use crate::random::Random;
-use crate::run;
 use conclave_application::host::Code;
 use conclave_application::{Application, Applications, Json, applications};
 pub use conclave_config::Protocol;
 use conclave_consensus::common::version::ClusterVersion;
 use std::collections::BTreeMap;
 use std::fmt;
-use std::io::Write;
-use std::ops::Range;
 use std::sync::Arc;
 
 /// The application's prefix. It sorts before the keys of the ordinary requests, which a range without an end would find.
@@ -131,32 +127,6 @@ impl Workload {
     #[must_use]
     pub fn name(&self) -> &'static str {
         self.codes()[0].name
-    }
-
-    /// Runs these seeds with every protocol, on all cores.
-    ///
-    /// # Errors
-    /// The first seed in which the application's invariant or any other property did not hold.
-    pub fn hunt(&self, seeds: Range<u64>) -> Result<(), Counterexample> {
-        let jobs = std::thread::available_parallelism().map_or(1, usize::from);
-        let (from, until) = (seeds.start, Until::Seeds(seeds.end.saturating_sub(seeds.start)));
-        Protocol::ALL.into_iter().try_for_each(|protocol| {
-            let options = self.options(protocol);
-            let found = hunt(&Hunt { from, until, jobs, options, stop_at_first: true }, &|_| ());
-            found.findings.into_iter().next().map_or(Ok(()), |Finding { seed, violation }| {
-                Err(Counterexample { protocol, seed, violation })
-            })
-        })
-    }
-
-    /// Repeats a run, and writes what happens, a line each. Returns the property that did not hold.
-    pub fn trace(
-        &self,
-        protocol: Protocol,
-        seed: u64,
-        out: impl Write + 'static,
-    ) -> Option<Violation> {
-        run::traced(seed, &self.options(protocol), Some(Box::new(out))).violation
     }
 
     /// The options of runs with this workload, in which the seed decides everything else.

@@ -4,6 +4,7 @@
 pub mod crash_points;
 pub mod mutants;
 pub mod stored_seeds;
+mod workload;
 
 use super::check::Violation;
 use super::coverage::Coverage;

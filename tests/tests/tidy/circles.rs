@@ -23,7 +23,7 @@ const TOLERATED: [(&str, &str); 3] = [
     // Replicas, clients and attackers act on the fabric, which shows their acts to checks that know all of them.
     (
         "sim/src",
-        "adversary application check client coverage engine fabric hunt mistakes node operators plan run story world",
+        "adversary application check client coverage engine fabric node operators plan story world",
     ),
 ];
 
