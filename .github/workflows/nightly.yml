@@ -21,9 +21,12 @@ jobs:
       matrix:
         target: [sim]
         protocol: [pbft, tendermint, raft, paxos, vsr, zab]
-        include: [{ target: test-long }, { target: advisories }]
+        include: [{ target: test }, { target: check }, { target: test-long }, { target: advisories }]
     env:
-      # Each night hunts through seeds of its own.
+      # Each night has seeds of its own for property tests, the fuzzers, the consortium's siege and hunts.
+      PROPTEST_RNG_SEED: ${{ github.run_number }}
+      CONCLAVE_TEST_SEED: ${{ github.run_number }}
+      SEED: ${{ github.run_number }}
       SIM: hunt --for 1h --protocol ${{ matrix.protocol }} --from ${{ github.run_number }}000000
     steps:
       - uses: actions/checkout@v4

@@ -35,6 +35,7 @@ pub mod quic;
 pub mod raw_client;
 pub mod recorder;
 mod running;
+mod seed;
 pub mod shell;
 pub mod siege;
 mod skip;
@@ -51,5 +52,6 @@ pub use conclave_node::traitor;
 #[cfg(feature = "simulation")]
 pub use conclave_sim as sim;
 pub use running::Running;
+pub use seed::seed;
 pub use skip::skipped;
 pub use workload::Workload;

@@ -9,7 +9,8 @@ use crate::history::{self, Operation};
 use conclave_client::Client;
 use conclave_client::cli::bench::history::{Entry, History};
 use parking_lot::Mutex;
-use rand::RngExt as _;
+use rand::rngs::StdRng;
+use rand::{RngExt as _, SeedableRng as _};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
@@ -114,9 +115,9 @@ impl Recorder {
     }
 
     fn step(&self, client: u32, seen: &BTreeMap<String, String>) -> Entry {
-        let mut random = rand::rng();
-        let key = key(self.era(), random.random_range(0..KEYS));
         let number = self.0.values.fetch_add(1, Ordering::Relaxed);
+        let mut random = StdRng::seed_from_u64(number);
+        let key = key(self.era(), random.random_range(0..KEYS));
         let value = || Some(format!("{client}-{number}"));
         let (op, value, expected) = match random.random_range(0..100) {
             0..40 => ("put", value(), None),

@@ -7,7 +7,9 @@ fn every_decoder_reads_broken_inputs_without_a_panic_or_a_large_allocation() {
     let directory = tempfile::TempDir::new().expect("a temporary directory");
     let save = directory.path().join("failing-input");
     let save = save.to_string_lossy();
-    let arguments = ["--for", "8s", "--executions", "100000", "--save", &save];
+    let seed = conclave_tests::seed().to_string();
+    // The count ends each run, so that a faster machine reads the same inputs.
+    let arguments = ["--seed", &seed, "--executions", "20000", "--for", "1h", "--save", &save];
     let outcome = command::run(&binaries::conclave_fuzz(), arguments).succeeds();
     println!("{}", outcome.stdout);
 }

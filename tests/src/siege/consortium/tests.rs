@@ -4,6 +4,7 @@ use super::loads::{Load, Loads};
 use super::member::Role;
 use super::world::{CARRIER, HARBOR, INSURER, SEALED_MARKER, World};
 use super::{Order, Verdict, checks, consortium, judge, run};
+use crate::seed;
 use conclave_config::Algorithm;
 use std::time::Duration;
 
@@ -38,13 +39,9 @@ fn a_consortium_keeps_working_with_raft() {
     keeps_working(Algorithm::Raft, 4);
 }
 
-/// A minute has only a third of the steps, so the gate takes the seed from the commit.
-fn seed() -> u64 {
-    std::env::var("CONCLAVE_TEST_SEED").map_or(1, |it| it.parse().expect("a number"))
-}
-
 /// The three protocols share ten minutes.
-fn keeps_working(protocol: Algorithm, seed: u64) {
+fn keeps_working(protocol: Algorithm, factor: u64) {
+    let seed = seed().wrapping_mul(factor);
     let order = Order { protocol, seed, time: Duration::from_secs(200), ..Order::default() };
     println!("{}", consortium(&order, SLACK));
 }
