@@ -44,6 +44,8 @@ pub(super) enum Step {
     Pass,
     /// The proposer withdraws the proposal.
     Withdraw,
+    /// The proposer reads the proposal's evidence.
+    ReadEvidence,
     /// The operator of a spare replica loads the newest members file and starts it.
     Start(u16),
     /// The operator of a replica names an owner, and waits until the ledger has the notice.
@@ -161,7 +163,9 @@ impl Errand {
                 std::mem::swap(&mut self.proposal, &mut self.set_aside);
                 return Progress::Done;
             }
-            (Step::Send(..) | Step::Approve(_) | Step::Withdraw, Some(_)) => return Progress::Done,
+            (Step::Send(..) | Step::Approve(_) | Step::Withdraw | Step::ReadEvidence, Some(_)) => {
+                return Progress::Done;
+            }
             (Step::Send(key, operations), None) => (vec![*key], operations.clone()),
             (Step::Propose(motion, evidence), None) => {
                 let mut owners = owners(scene);
@@ -175,6 +179,10 @@ impl Errand {
             },
             (Step::Withdraw, None) => match open {
                 Some(open) => (vec![open.proposer], Operation::Withdraw(open.id).encode()),
+                None => return Progress::Done,
+            },
+            (Step::ReadEvidence, None) => match open {
+                Some(open) => (vec![open.proposer], Operation::ShowEvidence(open.id).encode()),
                 None => return Progress::Done,
             },
             (Step::Pass, _) => {

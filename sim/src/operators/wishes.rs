@@ -394,7 +394,6 @@ fn upkeep<E: Simulated>(scene: &Scene<'_, E>) -> Option<Vec<Step>> {
     let mut steps = Vec::from(
         [
             Operation::Show,
-            Operation::ShowEvidence(Digest::ZERO),
             Operation::ListClients { after: None },
             Operation::ListApplications,
             Operation::ListDeployRuns("none".to_owned()),
@@ -413,7 +412,8 @@ fn upkeep<E: Simulated>(scene: &Scene<'_, E>) -> Option<Vec<Step>> {
         extended::Operation::ListEventPrefixes,
     ];
     steps.extend(reads.map(|it| Step::Send(owner, it.encode())));
-    steps.extend(decide(Motion::Compact { revision: 2 }));
+    let compaction = Step::Propose(Box::new(Motion::Compact { revision: 2 }), Vec::new());
+    steps.extend([compaction, Step::ReadEvidence, Step::Pass]);
     steps.extend(decide(Motion::Recover { state: part.digest(), keys: part.rows.len() as u64 }));
     steps.push(send(Operation::Recover(part)));
     Some(steps)

@@ -12,7 +12,7 @@ use crate::world;
 use conclave_consensus::agreement::engine::Committed;
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::message::{Batch, BlockHeader, Change, SignedRequest};
-use conclave_consensus::common::outcome::{Found, Outcome, Refusal};
+use conclave_consensus::common::outcome::{Found, Outcome};
 use conclave_consensus::common::roster::Roster;
 use conclave_consensus::common::tagged;
 use conclave_consensus::common::types::{ClientId, ReplicaId, Timestamp};
@@ -107,7 +107,9 @@ impl Ledger {
         let read = match &requests[..] {
             // A replica's vote is never a read.
             [only] if !only.has_tag(tagged::LEASES) => {
-                only.operations().map(|it| self.read(only.key().client, it))
+                let sender = only.key().client;
+                let is_known = self.registry().sender(&sender).is_some();
+                only.operations().map(|it| (self.read(sender, it), is_known))
             }
             _ => None,
         };
@@ -117,8 +119,12 @@ impl Ledger {
         let block = block.expect("memory can be written").expect("the program has every version");
         self.record(&block);
         self.judge(&block);
-        if let Some(read) = read {
-            self.judge_read(&read, &decode(&block.results[0].outcome).expect("our own result"));
+        if let Some((read, is_known)) = read {
+            self.judge_read(
+                &read,
+                is_known,
+                &decode(&block.results[0].outcome).expect("our own result"),
+            );
         }
         block
     }
@@ -200,14 +206,14 @@ impl Ledger {
     }
 
     /// Compares a read with the same request in the next block.
-    fn judge_read(&mut self, read: &Found, ordered: &Outcome) {
+    fn judge_read(&mut self, read: &Found, is_sender_known: bool, ordered: &Outcome) {
         let what = match (read, ordered) {
             (Found::State(read), Outcome::Executed(ordered))
                 if read.answer != *ordered && !is_of_full_block(ordered) =>
             {
                 format!("a read finds {}", describe_result(&read.answer))
             }
-            (Found::State(read), Outcome::Refused(Refusal::NotRegistered)) => {
+            (Found::State(read), _) if !is_sender_known => {
                 format!("an unknown key reads {}", describe_result(&read.answer))
             }
             (Found::Elsewhere { .. }, Outcome::Executed(_)) => {

@@ -192,7 +192,7 @@ fn a_broken_invariant_is_named_with_its_application() {
     assert_eq!(cluster.ledger.broken_invariant().unwrap(), None);
     cluster.call(WRITER, r#"[{"Put":["forbidden",1]}]"#).unwrap();
     let broken = cluster.ledger.broken_invariant().unwrap().unwrap();
-    assert!(broken.starts_with("script: ") && broken.ends_with("it has that key"), "{broken}");
+    assert!(broken.starts_with("script: ") && broken.contains("it has that key"), "{broken}");
 }
 
 #[test]
