@@ -2,7 +2,8 @@
 
 use crate::common::cluster::{Cluster, Clustered, PbftCluster};
 use crate::common::fixture::replica_key;
-use conclave_consensus::agreement::engine::Engine as _;
+use conclave_consensus::agreement::byzantine::unused_nonce_record;
+use conclave_consensus::agreement::engine::{Engine as _, Record};
 use conclave_consensus::agreement::lost_journals::{EchoOrder, EchoRefusal, EchoState};
 use conclave_consensus::agreement::pbft::message::Message;
 use conclave_consensus::agreement::statements::certificate::{Statement, Vote};
@@ -10,6 +11,7 @@ use conclave_consensus::agreement::tendermint::Tendermint;
 use conclave_consensus::agreement::tendermint::message::Message as RoundMessage;
 use conclave_consensus::common::message::kind;
 use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, View};
+use conclave_crypto::digest::digest;
 
 fn order<E: Clustered>(
     cluster: &mut Cluster<E>,
@@ -64,6 +66,84 @@ fn tendermint_keeps_a_block_that_only_one_journal_holds() {
             || matches!(it, RoundMessage::Certificate(_))
     };
     keeps_a_block_that_only_one_journal_holds(decides, Cluster::<Tendermint>::wipe);
+}
+
+/// The lost disks return while survivor 0 is down, and 1 has restarted and so holds none of their votes.
+fn old_disks_give_up<E: Clustered>(wipe: fn(&mut Cluster<E>, u16, u64)) {
+    let mut cluster = Cluster::<E>::new(4, 1);
+    cluster.run_ms(200);
+    (2..4).for_each(|id| cluster.kill(id));
+    let old = cluster.down.clone();
+    for id in 2..4 {
+        wipe(&mut cluster, id, id.into());
+        cluster.start(id);
+    }
+    cluster.run_ms(5_000);
+    order(&mut cluster, 2, &[2, 3]).expect("the list is right");
+    cluster.run_until("all vote", |it| {
+        (0..4).all(|id| it.engine(id).status().normal && it.engine(id).status().epoch.0 == 2)
+    });
+    cluster.kill(1);
+    [0, 2, 3].into_iter().for_each(|id| cluster.ask(id, 0, 1));
+    cluster.run_until("the request is executed", |it| it.executed(0) == 1);
+
+    [0, 2, 3].into_iter().for_each(|id| cluster.kill(id));
+    cluster.down.extend(old);
+    (1..4).for_each(|id| cluster.start(id));
+    (1..4).for_each(|id| cluster.ask(id, 1, 1));
+    cluster.run_ms(10_000);
+    for id in 2..4 {
+        let reason = cluster.node(id).rolled_back.as_ref().expect("the journal is given up");
+        assert!(reason.contains("another journal"), "{reason}");
+    }
+    assert_eq!(cluster.executed(1), 0);
+}
+
+#[test]
+fn the_lost_disks_of_pbft_do_not_vote_when_they_return() {
+    old_disks_give_up(PbftCluster::wipe);
+}
+
+#[test]
+fn the_lost_disks_of_tendermint_do_not_vote_when_they_return() {
+    old_disks_give_up(Cluster::<Tendermint>::wipe);
+}
+
+/// Replica 2 asks to rejoin while another is down, and then starts again with its own disk. Unless that other one is the primary,
+/// the Rejoin has been proposed by then.
+fn mounted_late(is_rejoin_proposed: bool) -> PbftCluster {
+    let mut cluster = PbftCluster::new(4, 1);
+    let (down, running) = if is_rejoin_proposed { (3, 0..3) } else { (0, 1..4) };
+    cluster.run_ms(200);
+    [2, down].into_iter().for_each(|id| cluster.kill(id));
+    let mut disk = cluster.down[&2].clone();
+    cluster.wipe(2, 1);
+    cluster.start(2);
+    cluster.run_ms(10_000);
+    cluster.kill(2);
+    if is_rejoin_proposed {
+        let Record { key, bytes, .. } =
+            unused_nonce_record(digest("test-nonce", &[&1_u64.to_le_bytes()]));
+        disk.journal.insert(key, bytes);
+    }
+    cluster.down.insert(2, disk);
+    cluster.start(2);
+    running.clone().for_each(|id| cluster.ask(id, 0, 1));
+    cluster
+        .run_until("the request is executed", |it| running.clone().all(|id| it.executed(id) == 1));
+    cluster.run_ms(5_000);
+    assert_eq!(cluster.node(2).rolled_back, None);
+    cluster
+}
+
+#[test]
+fn peers_drop_the_rejoin_of_a_replica_that_has_found_its_journal() {
+    assert_eq!(mounted_late(false).engine(2).status().epoch, Epoch(0));
+}
+
+#[test]
+fn a_journal_outlives_the_rejoin_of_one_that_never_voted() {
+    assert_eq!(mounted_late(true).engine(2).status().epoch, Epoch(1));
 }
 
 #[test]

@@ -307,10 +307,14 @@ impl Journal {
         self.number
     }
 
-    /// Goes on with a higher number. The journal must not have been written since it was opened.
-    pub(crate) fn renumber(&mut self, number: u64) -> Result<(), StorageError> {
+    /// Goes on with a higher number, in one write with these records. The journal must not have been written since it was opened.
+    pub(crate) fn renumber(
+        &mut self,
+        number: u64,
+        records: Vec<Record>,
+    ) -> Result<(), StorageError> {
         assert!(number > self.number, "numbers only rise");
-        self.storage.write(batch(number, Vec::new()), Durability::Synced)?;
+        self.storage.write(batch(number, records), Durability::Synced)?;
         self.number = number;
         self.durable.store(number, Ordering::Release);
         Ok(())

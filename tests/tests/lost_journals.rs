@@ -54,6 +54,25 @@ fn two_tendermint_replicas_rejoin_on_one_command() {
 }
 
 #[test]
+fn lost_disks_that_return_after_a_rotation_are_set_aside() {
+    let mut cluster = Cluster::start();
+    cluster.wait_owned();
+    cluster.nodes[3].stop();
+    sh(&cluster, "mv net/node3/data old").succeeds();
+    cluster.nodes[3].start();
+    cluster.wait_ready();
+    cluster.rotate(3, &[]);
+    cluster.wait_rotated(3);
+    cluster.stop_all();
+    sh(&cluster, "rm -r net/node3/data; mv old net/node3/data").succeeds();
+    cluster.start_all();
+    wait::until("the journal to be given up", || {
+        let log = cluster.nodes[3].log_text();
+        if log.contains("another journal of this replica rejoined") { Ok(()) } else { Err(log) }
+    });
+}
+
+#[test]
 fn the_console_says_that_an_operator_has_to_act() {
     let Some(browser) = Browser::start(1280, 720) else { return };
     let mut cluster = Cluster::start();

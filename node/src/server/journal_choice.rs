@@ -9,11 +9,13 @@
 //! | The ledger records no number of a journal that waits for its Rejoin. | Two replicas start before their disks are mounted, and the cluster is lost with all of its journals intact. |
 //! | It records the number, durably, before the journal's first vote. | After a power failure the old journal returns, and the replica votes twice. |
 //! | A journal that returns goes on in a life above all others. | The other journal, hidden below the mount, comes back later with a nonce that has begun an epoch, and the replica votes twice in it. |
+//! | It also learns the nonce of the journal that has waited. | The peers order a Rejoin that is left from the wait, and the replica gives up a journal with all its votes. |
 
 use super::{LostJournal, Node, NodeError};
 use crate::journal::{self, Journal, JournalError, Layout, Records};
 use crate::storage::place::is_vacant;
 use crate::storage::{Kind, RocksStorage};
+use conclave_consensus::agreement::byzantine;
 use conclave_consensus::agreement::engine::{Engine, JournalKey};
 use conclave_consensus::agreement::replica::{JournalWrite, WriteNumber};
 use conclave_consensus::execution::ledger::LedgerHandle;
@@ -60,7 +62,10 @@ impl Node {
                     tracing::info!(
                         "this journal has all votes of the replica, and takes the place of a newer one"
                     );
-                    journal.renumber(begin_life()?)?;
+                    let unused =
+                        ledger.recorded_journal_nonce()?.map(byzantine::unused_nonce_record);
+                    journal.renumber(begin_life()?, Vec::from_iter(unused))?;
+                    return with_records(journal).map_err(NodeError::Journal);
                 }
                 return Ok((journal, records));
             }
@@ -77,7 +82,9 @@ impl Node {
             let aside = journal::set_aside(&path)?;
             tracing::warn!(path = %aside.display(), "the old journal was moved there; keep it at least until this replica votes again");
         }
-        let records = [marker(Digest::from_bytes(rand::random()))];
+        let nonce = Digest::from_bytes(rand::random());
+        ledger.record_journal_nonce(nonce)?;
+        let records = [marker(nonce)];
         let first = begin_life()?;
         let new =
             Journal::create(&path, &self.cluster, &self.resources, Layout::Plain, first, &records);

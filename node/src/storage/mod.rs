@@ -9,7 +9,7 @@
 //!
 //! | column family     | journal             | ledger                                      |
 //! |-------------------|---------------------|---------------------------------------------|
-//! | `default`         | facts (below)       | facts, `journal_number` and `journal_life` (u64 big endian), `replica` (32, a public key) |
+//! | `default`         | facts (below)       | facts, `journal_number` and `journal_life` (u64 big endian), `journal_nonce` (32), `replica` (32, a public key) |
 //! | [`Table::name`]   | `meta`, `journal`   | all other tables, and a `meta` of its own   |
 //!
 //! Earlier releases refuse an instance with a column family that they do not know. So the tables of cluster version 2
@@ -27,7 +27,8 @@
 //!
 //! `journal_number` is the number of the last journal write that was durable when a ledger batch was
 //! written. A journal that later knows fewer writes than its ledger has been cut or rolled back. `journal_life` is the highest
-//! number with which a journal of this replica began (`server/journal_choice.rs`). `replica` is the key of
+//! number with which a journal of this replica began, and `journal_nonce` the nonce of the newest one that asked to rejoin
+//! (`server/journal_choice.rs`). `replica` is the key of
 //! the replica that wrote the ledger, so that a copy of another replica's ledger says nothing of this one's journal. In
 //! ledgers of earlier releases it is missing until their replica starts.
 
@@ -64,8 +65,8 @@ use conclave_consensus::execution::storage::{
     Durability, Entry, Snapshot, Storage, StorageError, Table, TableReader, Visitor, Write,
     WriteBatch,
 };
-use conclave_crypto::PublicKey;
 use conclave_crypto::cpu_time::Purpose;
+use conclave_crypto::{Digest, PublicKey};
 use families::{Database, Families, Handle, existing_handle, facts_handle, table_handle};
 use key_filter::KeyFilter;
 use logging::Logging;
@@ -97,6 +98,7 @@ const FACT_FORMAT: &[u8] = b"format";
 const FACT_CLUSTER: &[u8] = b"cluster";
 const FACT_JOURNAL_NUMBER: &[u8] = b"journal_number";
 const FACT_JOURNAL_LIFE: &[u8] = b"journal_life";
+const FACT_JOURNAL_NONCE: &[u8] = b"journal_nonce";
 const FACT_REPLICA: &[u8] = b"replica";
 
 /// One of a replica's two instances.
@@ -268,6 +270,19 @@ impl RocksStorage {
     /// The number that [`Self::record_journal_life`] recorded last; 0 if none.
     pub(crate) fn recorded_journal_life(&self) -> Result<u64, StorageError> {
         self.number(FACT_JOURNAL_LIFE)
+    }
+
+    /// Records the nonce of a new journal. It is durable with that journal's life.
+    pub(crate) fn record_journal_nonce(&self, nonce: Digest) -> Result<(), StorageError> {
+        let mut native = rocksdb::WriteBatch::default();
+        native.put(FACT_JOURNAL_NONCE, nonce.as_bytes());
+        self.put(native)
+    }
+
+    /// The nonce that [`Self::record_journal_nonce`] recorded last.
+    pub(crate) fn recorded_journal_nonce(&self) -> Result<Option<Digest>, StorageError> {
+        let value = self.db.get(FACT_JOURNAL_NONCE).map_err(|e| self.failed("read", &e))?;
+        Ok(value.and_then(|it| it.try_into().ok()).map(Digest::from_bytes))
     }
 
     /// Lets `disk` know of every write from now on. Called before the storage is shared.
@@ -696,7 +711,7 @@ mod tests {
     fn the_storage_refuses_every_operation_after_a_failed_write() {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("ledger");
-        let (cluster, resources) = (conclave_crypto::Digest::ZERO, SharedResources::default());
+        let (cluster, resources) = (Digest::ZERO, SharedResources::default());
         let storage = RocksStorage::create(Kind::Ledger, &path, &cluster, &resources)
             .expect("a new directory");
         let put = |value: &[u8]| {

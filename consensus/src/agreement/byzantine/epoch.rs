@@ -8,6 +8,9 @@
 //! nonce, and votes again in the epoch that one of them begins: in that epoch it has signed nothing before.
 //! If no quorum is left to order its Rejoin, see `echo`.
 //!
+//! So each epoch has one journal of a replica that may vote: the one whose nonce is in the replica's latest Rejoin. Any other
+//! journal gives up at that Rejoin, however intact it is.
+//!
 //! # The first primary after a Rejoin
 //! It is the member after the one whose Rejoin began the epoch, see `Change::next`. The ledger stores this choice and
 //! the state root covers it, so replicas of all versions must compute it alike. The rule therefore holds even if that
@@ -24,6 +27,7 @@ use crate::common::message::{Change, EpochEnd, Rejoin};
 use crate::common::types::{Epoch, ReplicaId, Sequence, Timestamp};
 use crate::common::wire;
 use conclave_crypto::digest::Digest;
+use conclave_crypto::keys::VerifyingKey;
 use conclave_crypto::signature::Signed;
 use conclave_crypto::{mistake, reached};
 use std::collections::{BTreeMap, BTreeSet};
@@ -72,6 +76,8 @@ pub(super) struct Epochs {
     delivered: Option<(Sequence, ReplicaId)>,
     /// Set when this replica lost its journal.
     pub(super) marker: Option<Marker>,
+    /// The nonce of a newer journal that never voted, and whose place this one took.
+    pub(super) unused_nonce: Option<Digest>,
     asked_ms: Option<u64>,
     rejoined_at: Option<Sequence>,
 }
@@ -160,6 +166,13 @@ impl<E: Hooks> Core<E> {
         if core.halts_at(&end) {
             return;
         }
+        // The journal must not get this end, or it would vote in the next epoch after a restart.
+        if core.is_superseded_at(&end) {
+            reached!("another journal of this replica has rejoined");
+            return core.report_rollback(format!(
+                "another journal of this replica rejoined at block {last}"
+            ));
+        }
         let start = match core.follow(&end) {
             Ok(start) => start,
             // Execution refuses weak keys, and a quorum executed this.
@@ -181,6 +194,28 @@ impl<E: Hooks> Core<E> {
         core.tick_rejoin();
         core.probe_new_members();
         engine.check_leader();
+    }
+
+    /// Whether another journal of this replica began the next epoch, and so may have voted since.
+    fn is_superseded_at(&self, end: &EpochEnd) -> bool {
+        let Some(Change::Rejoin(rejoin)) = &end.batch.change else { return false };
+        let Rejoin { replica, nonce, .. } = rejoin.value;
+        let known = [self.epochs.marker.map(|it| it.nonce), self.epochs.unused_nonce];
+        // An old disk may return after a rotation. The epoch's own key proves nothing, since a quorum could have invented it.
+        let listed = self.roster.configuration.members.iter().find(|it| it.id == self.id);
+        let earlier_key = listed.into_iter().filter_map(|it| VerifyingKey::try_from(&it.key).ok());
+        replica == self.id
+            && !self.rejoining()
+            && !known.contains(&Some(nonce))
+            && earlier_key
+                .chain([self.key.verifying()])
+                .any(|key| rejoin.verify(&key, &self.cluster).is_ok())
+            && !mistake!("old-journal-outlives-rejoin")
+    }
+
+    /// Drops the Rejoin of a member that has started with a journal after all, since ordering it would cost that journal.
+    pub(super) fn withdraw_rejoin(&mut self, member: ReplicaId) {
+        self.epochs.rejoins.remove(&member);
     }
 
     /// Hands the end of an epoch to journal and ledger, and notes who has rejoined by it.

@@ -93,7 +93,7 @@ pub(crate) use self::epoch::EpochStart;
 pub(crate) use self::patience::PATIENCE_MS_MAX;
 pub use self::progress::{PastEpoch, Progress};
 pub(crate) use self::record::epoch_end_record;
-pub use self::record::{initial_records, rejoin_marker};
+pub use self::record::{initial_records, rejoin_marker, unused_nonce_record};
 pub(crate) use self::recovery::Journal;
 pub use self::recovery::{EngineConfig, RecoverError};
 

@@ -61,12 +61,16 @@ impl<E: Hooks> Core<E> {
         self.probe.as_ref().is_some_and(|probe| epoch > probe.epoch)
     }
 
-    /// Reports that the journal is proven to be an old copy. This replica signs nothing from here on.
+    /// Reports a vote for which the journal does not account, under the key that the epoch names for this replica.
     pub(crate) fn roll_back(&mut self, reason: String) {
         // A quorum could invent a key for this replica, sign with it, and so make it discard its votes.
-        if self.has_other_key() {
-            return;
+        if !self.has_other_key() {
+            self.report_rollback(reason);
         }
+    }
+
+    /// Reports that the journal is proven to be an old copy. This replica signs nothing from here on.
+    pub(super) fn report_rollback(&mut self, reason: String) {
         reached!("the journal is proven rolled back");
         if !self.rolled_back {
             self.rolled_back = true;
@@ -112,8 +116,9 @@ impl<E: Hooks> Core<E> {
         }
     }
 
-    /// Answers a peer that asks for its own votes.
+    /// Answers a peer that asks for its own votes, which only a replica with a journal does.
     pub(super) fn on_own_votes_query(engine: &mut E, from: ReplicaId, token: u64) {
+        engine.core_mut().withdraw_rejoin(from);
         if engine.core_mut().may_serve(from, ANSWER_COST) {
             let reply = engine.own_votes(from, token);
             engine.core_mut().send_after(To::One(from), reply, 0);

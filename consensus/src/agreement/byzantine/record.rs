@@ -6,6 +6,7 @@
 //! | named 4         | the end of the epoch before the current one                             |
 //! | named 5         | [`Marker`]: the journal was lost; its nonce lets this replica vote       |
 //! | named 6         | the newest stable checkpoint this replica has proof of                  |
+//! | named 7         | the nonce of a newer journal that never voted, and whose place this one took |
 //! | 2^63 + e, 3     | the end of epoch e, for ever                                            |
 //! | n, 3            | as earlier releases wrote it: the end of the epoch whose last block is n |
 //!
@@ -25,6 +26,7 @@ pub(super) const INITIAL: JournalKey = JournalKey::Named(0);
 pub(super) const EPOCH: JournalKey = JournalKey::Named(4);
 pub(super) const REJOIN: JournalKey = JournalKey::Named(5);
 pub(super) const STABLE: JournalKey = JournalKey::Named(6);
+pub(super) const UNUSED_NONCE: JournalKey = JournalKey::Named(7);
 
 /// The end of an epoch at its slot, by which a start finds those of all releases in order.
 pub(super) const fn end_at(sequence: Sequence) -> JournalKey {
@@ -69,4 +71,11 @@ pub fn initial_records() -> Vec<Record> {
 #[must_use]
 pub fn rejoin_marker(nonce: Digest) -> Record {
     Record { key: REJOIN, bytes: wire::encode(&Marker { nonce, since: None }), lazy: false }
+}
+
+/// The record that the host adds to a journal which takes the place of a newer one with this nonce. The host has to know that the
+/// newer one has never voted, and never will. A Rejoin with this nonce then does not prove that the journal is old.
+#[must_use]
+pub fn unused_nonce_record(nonce: Digest) -> Record {
+    Record { key: UNUSED_NONCE, bytes: wire::encode(&nonce), lazy: false }
 }

@@ -138,6 +138,7 @@ impl<E: Hooks> Core<E> {
         let (seed, genesis) = (config.seed, Arc::clone(&config.genesis));
         let mut core = Self::at_tip(config, &tip, now)?;
         core.epochs.marker = marker;
+        core.epochs.unused_nonce = journal.read(record::UNUSED_NONCE)?;
         core.take_seat();
         core.recover_epoch(&genesis, journal, tip.epoch_ends)?;
         core.epochs.ending = tip.pending_epoch.filter(|next| next.header.epoch == core.epoch());
