@@ -56,6 +56,7 @@ mod simulated {
     thread_local! {
         static MARKS: RefCell<BTreeMap<&'static str, u64>> = const { RefCell::new(BTreeMap::new()) };
         static MISTAKE: Cell<Option<&'static str>> = const { Cell::new(None) };
+        static ON_PURPOSE: Cell<Option<&'static str>> = const { Cell::new(None) };
         static SIMULATED: Cell<bool> = const { Cell::new(false) };
         static VERIFIED: Cell<u64> = const { Cell::new(0) };
     }
@@ -74,12 +75,18 @@ mod simulated {
     /// The function behind [`mistake!`](crate::mistake).
     #[must_use]
     pub fn is_made(name: &'static str) -> bool {
-        MISTAKE.get() == Some(name)
+        MISTAKE.get() == Some(name) || ON_PURPOSE.get() == Some(name)
     }
 
     /// Sets the one mistake that this thread makes from now on, if any.
     pub fn make(mistake: Option<&'static str>) {
         MISTAKE.set(mistake);
+        ON_PURPOSE.set(None);
+    }
+
+    /// Sets a second mistake, which the code of a simulated liar makes on purpose.
+    pub fn make_on_purpose(mistake: Option<&'static str>) {
+        ON_PURPOSE.set(mistake);
     }
 
     /// Switches this thread to keyed hashes for signatures and SipHash for hashes, or back to Ed25519 and SHA-256.

@@ -55,6 +55,7 @@ impl Check for Durability {
             Fact::Final { replica, height, lowest, header } if roles.is_sound(*replica) => {
                 if let Some((last, _)) = self.answered.last_key_value()
                     && last > height
+                    && !roles.has_stalled
                 {
                     return Err(format!("r{replica} ends at {height}, below the answered {last}"));
                 }

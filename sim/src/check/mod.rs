@@ -296,6 +296,8 @@ pub struct Roles {
     pub has_only_liars: bool,
     /// Whether more journals are lost than replicas may fail.
     pub loses_journals: bool,
+    /// Whether the run has ended without a quorum, so that replicas may be behind and changes unfinished.
+    pub has_stalled: bool,
     /// Correct clients, by key.
     pub clients: BTreeMap<ClientId, u16>,
     /// Replicas whose disks were ever lost or replaced by an old copy.
@@ -322,6 +324,7 @@ impl Roles {
             traitors,
             has_only_liars: false,
             loses_journals: false,
+            has_stalled: false,
             clients: (0..clients).map(|id| (keys::client(id).public(), id)).collect(),
             forgetful: BTreeSet::new(),
             damaged: BTreeSet::new(),

@@ -71,6 +71,8 @@ pub const MARKS: &[Mark] = &[
     rare("a moved entry comes from a certified receipt", "Proofs"),
     required("too many journals are lost", "Lost journals"),
     required("all replicas have rejoined after too many lost journals", "Lost journals"),
+    rare("journals are lost a second time", "Lost journals"),
+    rare("another journal of this replica has rejoined", "Lost journals"),
     required("an empty VIEW-CHANGE opens the echo", "Lost journals"),
     required("the survivors' VIEW-CHANGEs are merged", "Lost journals"),
     required("a COMMIT is echoed", "Lost journals"),

@@ -3,7 +3,7 @@
 use super::{FAULTS, Mistake, Shape, mistake};
 use crate::check::echoes;
 use crate::plan::short::Length;
-use crate::world::lost_journals::REJOIN;
+use crate::world::lost_journals::{OLD_DISKS, REJOIN};
 use conclave_config::Protocol;
 
 const PBFT: Shape = Shape { lost_journals: true, length: Length::Short, ..FAULTS };
@@ -50,6 +50,12 @@ pub(super) const ALL: &[Mistake] = &[
         "opening-before-blocks",
         "a replica opens before it has the survivors' blocks",
         ECHOES,
+        BOTH,
+    ),
+    mistake(
+        "old-journal-outlives-rejoin",
+        "a lost disk that returns follows its replica's Rejoin, and votes",
+        &[OLD_DISKS],
         BOTH,
     ),
 ];

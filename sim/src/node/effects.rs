@@ -122,6 +122,8 @@ impl<E: Simulated> Node<E> {
         if process.ended.is_some() {
             return;
         }
+        // A liar asks to rejoin with nonces that its journal does not know, and votes all the same.
+        simulation::make_on_purpose(self.traitor.as_ref().map(|_| "old-journal-outlives-rejoin"));
         process.stepping = false;
         let take = if all { process.inbox.len() } else { process.inbox.len().min(DRAIN_MAX) };
         let taken: Vec<ReplicaEvent<E::Message>> = process.inbox.drain(..take).collect();

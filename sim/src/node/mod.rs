@@ -223,6 +223,8 @@ pub struct Node<E: Simulated = Pbft> {
     full_until: Option<u64>,
     /// A loss of its journal that is not made good yet.
     pub lost: Option<Loss>,
+    /// Whether it has the journal from before its last Rejoin again.
+    pub(crate) has_returned: bool,
     /// The height of a ledger that it lost, or of its highest CHECKPOINT if that is higher. Until its ledger is there
     /// again, a peer may show it that CHECKPOINT.
     pub owed: Option<Sequence>,
@@ -286,6 +288,7 @@ impl<E: Simulated> Node<E> {
             rest: (100, 2_000),
             full_until: None,
             lost: None,
+            has_returned: false,
             owed: None,
             must_keep_journal: false,
             vouched: Sequence(0),
@@ -311,6 +314,11 @@ impl<E: Simulated> Node<E> {
     #[must_use]
     pub fn is_faulty(&self) -> bool {
         self.traitor.is_some() || self.lost.is_some() || self.owed.is_some() || self.flipped
+    }
+
+    /// Whether its operator knows that the journal with its votes is gone.
+    pub(crate) fn lacks_journal(&self) -> bool {
+        self.lost == Some(Loss::Known) || self.has_returned
     }
 
     /// Whether it lost its journal in a protocol in which it may not vote again.
@@ -542,7 +550,7 @@ impl<E: Simulated> Node<E> {
                     return None;
                 };
                 self.journal.begin_again(recorded, marker);
-                self.lost = Some(Loss::Known);
+                (self.lost, self.has_returned) = (Some(Loss::Known), false);
                 let read = self.journal.read(recorded);
                 (read.expect("a new journal can be read"), true)
             }

@@ -5,7 +5,7 @@ use super::{Plan, rare};
 use crate::random::Random;
 
 /// For how long the faults of a run go on beyond its usual end, so that they meet the echoes. Microseconds.
-const AFTERMATH: u64 = 3_000_000;
+const PROLONGED: u64 = 3_000_000;
 
 /// The time of the loss, and the generator that decides its details.
 #[derive(Clone, Debug)]
@@ -14,6 +14,10 @@ pub struct LossPlan {
     pub at: u64,
     /// It chooses the victims and what their operators do.
     pub random: Random,
+    /// Whether a second loss follows the repair.
+    pub again: bool,
+    /// Whether the disks of the first loss return with it.
+    pub disks_return: bool,
 }
 
 pub(super) fn add(plan: &mut Plan) {
@@ -22,13 +26,14 @@ pub(super) fn add(plan: &mut Plan) {
     if !plan.faults.is_empty() {
         let (n, clients) = (plan.speeds.len() as u16, plan.clients.len());
         let ends = usize::from(n) + clients + plan.hostile.len();
-        let mut faults = FaultPicker { random: &mut random, n, clients, ends }.all(AFTERMATH);
+        let mut faults = FaultPicker { random: &mut random, n, clients, ends }.all(PROLONGED);
         for _ in 0..random.below(4) {
             let id = random.below(n.into()) as u16;
-            faults.push((random.below(AFTERMATH), rare::interruption(id, &mut random)));
+            faults.push((random.below(PROLONGED), rare::interruption(id, &mut random)));
         }
         plan.faults.extend(faults.into_iter().map(|(after, fault)| (plan.heal_at + after, fault)));
-        plan.heal_at += AFTERMATH;
+        plan.heal_at += PROLONGED;
     }
-    plan.lost_journals = Some(LossPlan { at, random });
+    let (again, disks_return) = (random.chance(500), random.chance(500));
+    plan.lost_journals = Some(LossPlan { at, random, again, disks_return });
 }

@@ -2,10 +2,13 @@
 //!
 //! Every property has to hold across the loss. A lying survivor may block the rejoin, and may hide a block for which no correct
 //! survivor has voted. So with liars the loss waits until there is no such block, and the run may end without a rejoin.
+//!
+//! Half of the runs go on after the repair: journals are lost again, or the disks of the first loss return in place of the new ones.
 
 use super::World;
 use crate::check::Fact;
 use crate::engine::Simulated;
+use crate::node::disk::{JournalDisk, LedgerDisk};
 use crate::node::home::Standing;
 use crate::node::{ExecutionCost, Loss, Node};
 use crate::plan::Fault;
@@ -15,9 +18,13 @@ use conclave_consensus::agreement::lost_journals::EchoOrder;
 use conclave_consensus::agreement::statements::certificate::Statement;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::reached;
+use std::collections::BTreeMap;
 
 /// The name of the property that a quorum votes again.
 pub(crate) const REJOIN: &str = "lost journals rejoin";
+
+/// The name of the property that a disk which returns takes no part in the epochs after its replica's Rejoin.
+pub(crate) const OLD_DISKS: &str = "an old disk never votes";
 
 /// The longest wait for a moment at which a victim is ahead of all survivors. Microseconds.
 const AIMING: u64 = 150_000;
@@ -31,12 +38,24 @@ const TIMEOUTS_MAX: u64 = 400;
 /// The time after the faults for which liars may block the rejoin before the run ends, microseconds.
 const BLOCKED: u64 = 10_000_000;
 
+type OldDisks = (JournalDisk, LedgerDisk);
+
 /// The course of the loss.
 pub(super) struct LostJournals {
     stage: Stage,
     /// When the stage next has something to do, microseconds.
     due: u64,
     random: Random,
+    aftermath: Aftermath,
+}
+
+/// The second loss, if the run has one.
+enum Aftermath {
+    None,
+    /// It follows the first repair. These are the disks of the first loss, if they are to return.
+    Planned(Option<BTreeMap<u16, OldDisks>>),
+    /// It has begun, and these disks return with it.
+    Begun(BTreeMap<u16, OldDisks>),
 }
 
 enum Stage {
@@ -57,8 +76,13 @@ enum Stage {
 }
 
 impl LostJournals {
-    pub(super) fn new(LossPlan { at, random }: LossPlan) -> Self {
-        Self { stage: Stage::Before, due: at, random }
+    pub(super) fn new(LossPlan { at, random, again, disks_return }: LossPlan) -> Self {
+        let aftermath = if again {
+            Aftermath::Planned(disks_return.then(BTreeMap::new))
+        } else {
+            Aftermath::None
+        };
+        Self { stage: Stage::Before, due: at, random, aftermath }
     }
 
     /// From when on the cluster owes its clients replies; `None` if not yet.
@@ -84,32 +108,45 @@ impl<E: Simulated> World<E> {
     /// Advances the loss after an event.
     pub(super) fn lose_journals(&mut self) {
         let now = self.fabric.now;
-        let Some(LostJournals { stage, due, mut random }) =
+        let Some(LostJournals { stage, due, mut random, mut aftermath }) =
             self.lost_journals.take_if(|it| now >= it.due || matches!(it.stage, Stage::Aiming(_)))
         else {
             return;
         };
         let (stage, due) = match stage {
-            Stage::Before => {
-                (Stage::Aiming(self.choose_victims(&mut random)), now + random.below(AIMING))
-            }
+            Stage::Before => (
+                Stage::Aiming(self.choose_victims(&aftermath, &mut random)),
+                now + random.below(AIMING),
+            ),
             Stage::Aiming(victims) if self.is_moment_to_lose(&victims, now >= due) => {
-                (self.lose(victims, &mut random), now + TURN)
+                (self.lose(victims, &mut aftermath, &mut random), now + TURN)
             }
-            Stage::Aiming(_) if now >= due + 10 * AIMING => (Stage::Over(0), u64::MAX),
+            Stage::Aiming(_) if now >= due + 10 * AIMING => {
+                let has_lost = matches!(aftermath, Aftermath::Begun(_));
+                (Stage::Over(if has_lost { now } else { 0 }), u64::MAX)
+            }
             Stage::Aiming(_) => (stage, due),
-            Stage::Lost { absent, count } => (self.operate(absent, count, &mut random), now + TURN),
+            Stage::Lost { absent, count } => {
+                match (self.operate(absent, count, &mut random), &mut aftermath) {
+                    (Stage::Over(_), Aftermath::Planned(disks)) => {
+                        aftermath = Aftermath::Begun(disks.take().unwrap_or_default());
+                        (Stage::Before, now + random.below(AIMING))
+                    }
+                    (stage, _) => (stage, now + TURN),
+                }
+            }
             Stage::Over(_) | Stage::Abandoned => (stage, u64::MAX),
         };
-        self.lost_journals = Some(LostJournals { stage, due, random });
+        self.lost_journals = Some(LostJournals { stage, due, random, aftermath });
     }
 
     /// Chooses the victims, and often cuts survivors off, so that as few as possible learn of the last blocks.
-    fn choose_victims(&mut self, random: &mut Random) -> Vec<u16> {
+    fn choose_victims(&mut self, aftermath: &Aftermath, random: &mut Random) -> Vec<u16> {
         let (n, quorum) = self.voters_and_quorum();
         let mut voters = Vec::from_iter(self.voters().filter(|it| it.traitor.is_none()));
         // A replica that has lost data already is no survivor.
-        voters.sort_by_cached_key(|node| (!node.is_faulty(), random.draw()));
+        let returns = |id| matches!(aftermath, Aftermath::Begun(disks) if disks.contains_key(id));
+        voters.sort_by_cached_key(|node| (!node.is_faulty(), !returns(&node.id), random.draw()));
         let mut victims = Vec::from_iter(voters.iter().map(|node| node.id));
         let most = if self.changing.is_some() { n - quorum + 1 } else { quorum - 1 };
         let count = random.between((n - quorum + 1) as u64, most as u64) as usize;
@@ -138,13 +175,33 @@ impl<E: Simulated> World<E> {
                 || victims.iter().flat_map(|it| &it.commits).all(is_known))
     }
 
-    fn lose(&mut self, mut victims: Vec<u16>, random: &mut Random) -> Stage {
+    fn lose(
+        &mut self,
+        mut victims: Vec<u16>,
+        aftermath: &mut Aftermath,
+        random: &mut Random,
+    ) -> Stage {
         let now = self.fabric.now;
         reached!("too many journals are lost");
+        if let Aftermath::Begun(_) = aftermath {
+            reached!("journals are lost a second time");
+        }
         self.fabric.trace.line(now, format_args!("the journals of {victims:?} are lost"));
         for &id in &victims {
             self.crash(id);
+            if let Aftermath::Begun(disks) = aftermath
+                && let Some(old) = disks.remove(&id)
+            {
+                self.mount_old_disks(id, old);
+                continue;
+            }
             let node = &mut self.nodes[usize::from(id)];
+            if let Aftermath::Planned(Some(disks)) = aftermath
+                && !node.is_faulty()
+                && self.fabric.checks.roles().is_sound(id)
+            {
+                disks.insert(id, (node.journal.clone(), node.ledger.copy()));
+            }
             // An independent replica could not make up for the blocks that the survivors lack.
             let may_refetch = !node.home.is_independent
                 || (self.fabric.checks.roles().forgetful.iter().all(|it| victims.contains(it))
@@ -172,17 +229,45 @@ impl<E: Simulated> World<E> {
         Stage::Lost { absent: victims, count }
     }
 
+    /// Lets a replica that is down start from the disks that it has lost before, as if nothing had happened.
+    fn mount_old_disks(&mut self, id: u16, (journal, ledger): OldDisks) {
+        self.fabric.trace.line(self.fabric.now, format_args!("the old disks of r{id} return"));
+        let epoch = self.newest_epoch();
+        let node = &mut self.nodes[usize::from(id)];
+        (node.copy, node.must_keep_journal) = (Some((journal, ledger, false)), false);
+        node.restore(true, epoch);
+        node.has_returned = true;
+        self.fabric.checks.roles_mut().repair(id);
+        self.forget(id);
+    }
+
+    /// Reports a disk that has returned, and has followed the cluster past its replica's Rejoin.
+    fn watch_old_disks(&mut self) {
+        let has_followed = |node: &&Node<E>| match (node.lost, node.status()) {
+            (Some(Loss::Unseen(epoch)), Some(status)) => {
+                node.has_returned && status.epoch.0 >= epoch
+            }
+            _ => false,
+        };
+        if let Some(id) = self.nodes.iter().find(has_followed).map(|node| node.id) {
+            self.report(
+                OLD_DISKS,
+                format!("r{id} is in the newest epoch with the journal that it had lost"),
+            );
+        }
+    }
+
     /// One turn of the operators.
     fn operate(&mut self, mut absent: Vec<u16>, count: (usize, u64), random: &mut Random) -> Stage {
         let (now, (n, quorum)) = (self.fabric.now, self.voters_and_quorum());
+        self.watch_old_disks();
         // A crash can undo a Rejoin that was not durable yet.
         for node in self.nodes.iter_mut().filter(|it| it.traitor.is_none()) {
             if node.process.as_ref().is_some_and(|it| it.is_rejoining()) {
                 node.lost.get_or_insert(Loss::Known);
             }
         }
-        let lost =
-            Vec::from_iter(self.voters().filter(|it| it.lost == Some(Loss::Known)).map(|it| it.id));
+        let lost = Vec::from_iter(self.voters().filter(|it| it.lacks_journal()).map(|it| it.id));
         let count = if lost.len() == count.0 { count } else { (lost.len(), now) };
         let has_liars = !self.fabric.checks.roles().traitors.is_empty();
         let waited = self.healed_at.map_or(0, |healed| now - healed.max(count.1));
@@ -228,7 +313,7 @@ impl<E: Simulated> World<E> {
         let voters = &process.decode_context.membership;
         let (mut lost, survivors): (Vec<ReplicaId>, Vec<_>) = voters.ids().partition(|it| {
             let voter = &self.nodes[usize::from(it.0)];
-            voter.lost == Some(Loss::Known) || voter.home.standing == Standing::Retired
+            voter.lacks_journal() || voter.home.standing == Standing::Retired
         });
         let is_wrong = random.chance(300);
         if is_wrong {

@@ -315,9 +315,9 @@ impl<E: Simulated> World<E> {
                 self.strike(Fault::Blackout { down: 10_000 });
             }
         }
-        if self.fabric.checks.violation().is_none()
-            && !self.lost_journals.as_ref().is_some_and(LostJournals::is_abandoned)
-        {
+        if self.fabric.checks.violation().is_none() {
+            self.fabric.checks.roles_mut().has_stalled =
+                self.lost_journals.as_ref().is_some_and(LostJournals::is_abandoned);
             self.judge();
         }
     }

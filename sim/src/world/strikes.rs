@@ -279,7 +279,7 @@ impl<E: Simulated> World<E> {
         self.fabric.schedule(after, Event::Start { id });
     }
 
-    fn newest_epoch(&self) -> u64 {
+    pub(super) fn newest_epoch(&self) -> u64 {
         // Replicas that are down count as well, since an old copy may be put back while all are.
         self.nodes.iter().map(|node| node.epoch).max().unwrap_or(0)
     }

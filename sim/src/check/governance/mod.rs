@@ -75,7 +75,7 @@ impl Check for Governance {
     }
 
     fn end(&mut self, roles: &Roles) -> Result<(), String> {
-        self.replicas.have_changed(roles)
+        if roles.has_stalled { Ok(()) } else { self.replicas.have_changed(roles) }
     }
 }
 
