@@ -17,6 +17,7 @@ pub struct Installation {
     fetching: Option<Sequence>,
     /// The height of the last state that no peer served, and the time at which that became known.
     unserved: Option<(Sequence, u64)>,
+    lacks_state: bool,
 }
 
 impl Installation {
@@ -24,6 +25,11 @@ impl Installation {
     #[must_use]
     pub fn is_under_way(&self) -> bool {
         self.fetching.is_some()
+    }
+
+    /// Whether no peer served a state that was asked for, and none was installed since.
+    pub(crate) fn was_unserved(&self) -> bool {
+        self.lacks_state
     }
 
     /// Whether the state of this stable checkpoint is to be fetched now, because too many blocks lead to it, or because
@@ -67,12 +73,12 @@ impl Installation {
     /// Records that no peer serves the state. Returns whether one was being fetched.
     pub fn unserved(&mut self, now_ms: u64) -> bool {
         let Some(target) = self.fetching.take() else { return false };
-        self.unserved = Some((target, now_ms));
+        (self.unserved, self.lacks_state) = (Some((target, now_ms)), true);
         true
     }
 
     /// Records that the fetched state is installed.
     pub fn installed(&mut self) {
-        self.fetching = None;
+        (self.fetching, self.lacks_state) = (None, false);
     }
 }

@@ -52,6 +52,8 @@ pub enum Awaited {
     Interval(u64),
     /// The survivors' votes.
     Votes,
+    /// The blocks up to this one, in place of a state that no peer serves.
+    Replay(Sequence),
 }
 
 impl fmt::Display for Awaited {
@@ -59,6 +61,12 @@ impl fmt::Display for Awaited {
         match self {
             Self::Survivor(id) => write!(f, "replica {id}, which is silent or in another epoch"),
             Self::Blocks(last) => write!(f, "the blocks up to {last}"),
+            Self::Replay(last) => write!(
+                f,
+                "the blocks up to {last}, because no survivor serves a state; if they do not come or take too long, stop this \
+                 replica, and restore a snapshot that reaches the survivors' first block, or copy a stopped survivor's data/ledger \
+                 but never its journal"
+            ),
             Self::Interval(ms) => {
                 write!(f, "rejoin_interval_ms, which ends within {} min", ms.div_ceil(60_000))
             }

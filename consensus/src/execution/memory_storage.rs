@@ -34,6 +34,7 @@ struct State {
     syncs: u64,
     fail_at: Option<u64>,
     syncs_by_flushing: bool,
+    is_nearly_full: bool,
 }
 
 /// An in-memory storage that can simulate a power failure. Share it in an `Arc`.
@@ -58,6 +59,12 @@ impl MemoryStorage {
     #[cfg(test)]
     pub(crate) fn pose_as_under_bulk_load(&self) {
         self.write_lock().syncs_by_flushing = true;
+    }
+
+    /// Makes it say that no space is free, although it still takes writes.
+    #[cfg(test)]
+    pub(crate) fn pose_as_nearly_full(&self, is_nearly_full: bool) {
+        self.write_lock().is_nearly_full = is_nearly_full;
     }
 
     /// How many batches a power failure could lose now.
@@ -219,6 +226,10 @@ impl TableReader for MemoryStorage {
 }
 
 impl Storage for MemoryStorage {
+    fn free_bytes(&self) -> u64 {
+        if self.read().is_nearly_full { 0 } else { u64::MAX }
+    }
+
     fn syncs_by_flushing(&self) -> bool {
         self.read().syncs_by_flushing
     }

@@ -5,8 +5,8 @@
 //! after a restart. Without that snapshot, two replicas that restart could leave a third one with neither state nor
 //! blocks, and no checkpoint would become stable again if the fourth is down.
 //!
-//! For the same reason a replica whose chain begins with a transferred state saves a snapshot at once, unless it can
-//! fill in all older blocks. Otherwise a cluster whose disks are replaced one by one would end up without any snapshot.
+//! For the same reason a replica whose chain begins with a transferred state saves a snapshot at once, and keeps it until it
+//! has all older blocks. The copy doubles the state, so a replica that does not prune gives it up if those blocks need the space.
 
 #[cfg(test)]
 mod tests;
@@ -100,6 +100,8 @@ pub(super) struct Pruner<S> {
     due_ms: u64,
     /// No snapshot is begun before this time.
     retry_ms: u64,
+    /// Whether the disk was too full for a snapshot beside the blocks that are filled in.
+    has_given_way: bool,
 }
 
 impl<S: Storage> Pruner<S> {
@@ -114,6 +116,7 @@ impl<S: Storage> Pruner<S> {
             is_busy: false,
             due_ms: 0,
             retry_ms: 0,
+            has_given_way: false,
         }
     }
 
@@ -143,18 +146,32 @@ impl<S: Storage> Pruner<S> {
             self.retry_ms = now_ms + RETRY_MS;
         }
         self.due_ms = now_ms + self.next_step_ms().unwrap_or(LOOK_MS);
+        if matches!(done, Some(Pruning::Snapshot(SnapshotOutcome::NoSpace { .. })))
+            && self.is_filling_all(served)?
+        {
+            self.has_given_way = true;
+            return Ok(None);
+        }
         Ok(done)
+    }
+
+    /// Whether this ledger is to have all blocks from the first on, so that it needs a snapshot only for a while.
+    fn is_filling_all(&self, served: Served<'_>) -> Result<bool, StorageError> {
+        Ok(self.retention.is_none() && !served.is_unfilled && self.ledger.floor()? == Sequence(1))
     }
 
     /// Moves the floor if it can move. Otherwise begins a snapshot if one is due.
     fn look(&mut self, served: Served<'_>, now_ms: u64) -> Result<Option<Pruning>, StorageError> {
         let (own, lowest) = (OwnSnapshot::of(&*self.storage)?, ledger::lowest(&*self.storage)?);
         let (newest, state) = served.newest;
-        if self.retention.is_none() && !served.is_unfilled {
-            if own.is_some() && lowest == Sequence(1) {
-                OwnSnapshot::discard(&*self.storage)?;
+        if self.is_filling_all(served)? {
+            self.has_given_way |= own.is_some() && self.lacks_space(0).is_some();
+            if lowest == Sequence(1) || self.has_given_way {
+                if own.is_some() {
+                    OwnSnapshot::discard(&*self.storage)?;
+                }
+                return Ok(None);
             }
-            return Ok(None);
         }
         // Earlier releases may run in a cluster that has not switched, and they rely on their peers' blocks.
         if newest.height() < lowest || !registry::is_stored_governed(&*state.tables)? {

@@ -116,7 +116,12 @@ impl<E: Hooks> Core<E> {
             }
         }
         if self.executed < decided && !mistake!("opening-before-blocks") {
-            return Some(Awaited::Blocks(decided));
+            let awaited = if self.checkpoints.installation.was_unserved() {
+                Awaited::Replay
+            } else {
+                Awaited::Blocks
+            };
+            return Some(awaited(decided));
         }
         let now = self.wall.max(self.epochs.ledger_time);
         let left_ms = self.accepts_rejoin_from(self.id).saturating_sub(now.0);

@@ -70,7 +70,7 @@ impl OwnSnapshot {
         self.target.height()
     }
 
-    /// Deletes the snapshot of a ledger that has all blocks.
+    /// Deletes the snapshot of a ledger that has never pruned.
     pub(crate) fn discard(ledger: &impl Storage) -> Result<(), StorageError> {
         let mut write = WriteBatch::default();
         write.delete(Table::Meta, META_SNAPSHOT);

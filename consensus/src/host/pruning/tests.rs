@@ -44,6 +44,20 @@ impl Replica {
         replica
     }
 
+    /// A replica without a retention that has installed the newest state of this one, and lacks all blocks below it.
+    fn transferred(&self) -> Self {
+        let (mut replica, certificate) =
+            (Self::open(Arc::default()), &self.newest.as_ref().unwrap().0.certificate);
+        assert!(fixture::install(&mut replica.ledger, &self.storage, certificate));
+        replica.newest = replica.ledger.state_to_serve(certificate.clone()).unwrap();
+        replica.pruner.retention = None;
+        replica
+    }
+
+    fn has_snapshot(&self) -> bool {
+        OwnSnapshot::of(&*self.storage).unwrap().is_some()
+    }
+
     /// Executes a change, or overwrites one of five keys. A checkpoint becomes stable at once.
     fn execute(&mut self, change: Option<Change>) {
         let (sequence, epoch) =
@@ -145,6 +159,38 @@ fn nothing_is_pruned_before_the_switch_or_without_a_retention() {
     for replica in [&mut unswitched, &mut archive] {
         replica.run_to(40);
         assert_eq!((replica.floor(), OwnSnapshot::of(&*replica.storage).unwrap()), (1, None));
+    }
+}
+
+#[test]
+fn a_ledger_has_a_snapshot_for_as_long_as_it_lacks_old_blocks() {
+    let mut peer = Replica::switched();
+    peer.grow_to(20);
+    let mut replica = peer.transferred();
+    let reader = replica.ledger.reader();
+    while let Some(height) = reader.missing().unwrap() {
+        replica.prune().unwrap();
+        assert!(replica.has_snapshot(), "it lacks block {height}");
+        reader.fill(&peer.ledger.reader().block(height).unwrap().unwrap()).unwrap();
+    }
+    replica.prune().unwrap();
+    assert!(!replica.has_snapshot());
+}
+
+#[test]
+fn a_ledger_that_does_not_prune_gives_its_snapshot_up_for_old_blocks_without_an_alert() {
+    let mut peer = Replica::switched();
+    peer.grow_to(20);
+    for had_one in [false, true] {
+        let mut replica = peer.transferred();
+        if had_one {
+            replica.prune().unwrap();
+        }
+        for is_nearly_full in [true, false] {
+            replica.storage.pose_as_nearly_full(is_nearly_full);
+            replica.now_ms += RETRY_MS;
+            assert_eq!((replica.prune().unwrap(), replica.has_snapshot()), (vec![], false));
+        }
     }
 }
 
