@@ -121,6 +121,39 @@ fn two_raft_replicas_adopt_the_log_of_the_third() {
 }
 
 #[test]
+fn neither_adoption_nor_deletion_drops_the_blocks_of_a_surviving_disk() {
+    let mut cluster = Cluster::start_with(&Setup::raft());
+    cluster.wait_owned();
+    let observer = cluster.admit(&["--observer"]);
+    wait::until("the observer to follow", || cluster.nodes[observer].ready());
+    cluster.wait_settled(cluster.height());
+    cluster.nodes[0].stop();
+    sh(&cluster, "client 0 put title new --timeout 60s").succeeds();
+    cluster.wait_settled(cluster.height());
+    cluster.stop_all();
+    sh(&cluster, "rm -r net/node1/data/journal net/node2/data; conclave-node repair pack --home net/node0 >pack").succeeds();
+    let repair = |cluster: &Cluster, id: usize, words: &str| {
+        sh(cluster, &format!("conclave-node repair {words} --home net/node{id}"))
+    };
+    repair(&cluster, 1, "adopt pack --accept-loss")
+        .exits(3)
+        .says(&["net/node1/data/ledger has block"]);
+    repair(&cluster, 2, "adopt pack --accept-loss").exits(3).says(&["replica 3 has no vote"]);
+
+    // The operators give the write up.
+    repair(&cluster, 1, "set-ledger-aside").succeeds();
+    (1..3).for_each(|id| {
+        drop(repair(&cluster, id, "adopt pack --accept-loss --without 3").succeeds())
+    });
+    cluster.nodes[..3].iter_mut().for_each(|node| node.start());
+    sh(&cluster, "for n in 1 2 3 4 5 6 7 8; do client 1 put other $n --timeout 60s; done")
+        .succeeds();
+    cluster.wait_settled(cluster.height());
+    repair(&cluster, 1, "delete-old-ledgers").exits(3).says(&["set-aside-1 has block"]);
+    repair(&cluster, 1, "delete-old-ledgers --force").succeeds();
+}
+
+#[test]
 fn a_replica_whose_votes_are_signed_adopts_no_journal() {
     let cluster = Cluster::generate(&Setup::default());
     cluster

@@ -256,7 +256,8 @@ fn a_replica_is_backed_up_repaired_and_copied_through_pipes() {
     net.ready(3);
     let old = net.path("node3/data/ledger/set-aside-1");
     assert!(old.join("CURRENT").exists());
-    net.node("repair delete-old-ledgers --home @/node3").succeeds();
+    // The replica first has to fetch the blocks below its snapshot.
+    eventually(|| net.node("repair delete-old-ledgers --home @/node3"));
     assert!(!old.exists());
 }
 

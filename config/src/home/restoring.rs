@@ -14,6 +14,8 @@ use conclave_crypto::keys::SecretKey;
 use conclave_crypto::mistake;
 use std::sync::Arc;
 
+pub use conclave_consensus::agreement::raft::Adopted;
+
 /// The journal that this replica adopts from those of the survivors, in a cluster whose replicas cannot rejoin.
 ///
 /// # Errors
@@ -22,7 +24,7 @@ pub fn adopt(
     genesis: &Genesis,
     id: ReplicaId,
     journals: Vec<Vec<(JournalKey, Vec<u8>)>>,
-) -> Result<raft::Adopted, String> {
+) -> Result<Adopted, String> {
     let adopted =
         Raft::adopt(genesis, journals).map_err(|error| format!("a pack is of no use: {error}"))?;
     if !adopted.voters.contains(&id) {

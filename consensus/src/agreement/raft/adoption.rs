@@ -2,12 +2,13 @@
 //! only the lost journals held is gone, even if it was committed.
 
 use super::Raft;
-use super::record::{self, TermAndVote};
+use super::record::{self, ReplicaList, TermAndVote};
 use super::recovery::{Journal, RecoverError};
 use crate::agreement::engine::{JournalKey, Record};
 use crate::common::membership::Genesis;
 use crate::common::types::{ReplicaId, Sequence, Term};
 use crate::common::wire;
+use std::collections::BTreeSet;
 
 /// More terms than the lost replicas can have used without the survivors. If both histories shared a term, an old disk that
 /// returns would take the other history's entries for its own.
@@ -25,6 +26,22 @@ pub struct Adopted {
     pub voters: Vec<ReplicaId>,
     /// The records of the new journal.
     pub records: Vec<Record>,
+    /// The learners and observers that this journal knows. Their logs may be longer.
+    pub learners: Vec<ReplicaId>,
+    /// The entry before the first one of the log, which is committed.
+    base: Sequence,
+    /// The terms of the entries above it.
+    terms: Vec<Term>,
+}
+
+impl Adopted {
+    /// Whether the log leads to a ledger's block at this height. `proof` is the one that the ledger keeps of that block.
+    #[must_use]
+    pub fn includes(&self, height: Sequence, proof: &[u8]) -> bool {
+        let Some(index) = height.0.checked_sub(self.base.0 + 1) else { return true };
+        let term = usize::try_from(index).ok().and_then(|index| self.terms.get(index));
+        term.is_some_and(|term| super::verify_proof(proof).is_ok_and(|proven| proven == *term))
+    }
 }
 
 impl Raft {
@@ -47,7 +64,16 @@ impl Raft {
             .enumerate()
             .max_by_key(|(_, (log, _))| (log.last().term, log.last().index));
         let (source, (log, mut journal)) = latest.ok_or(RecoverError::Missing)?;
-        let voters = journal.epochs(genesis, &log)?.last().members.iter().map(|it| it.id).collect();
+        let voters =
+            Vec::from_iter(journal.epochs(genesis, &log)?.last().members.iter().map(|it| it.id));
+        let listed =
+            journal.read::<ReplicaList>(record::REPLICAS)?.into_iter().flat_map(|it| it.members);
+        let learners =
+            BTreeSet::from_iter(listed.map(|it| it.id).filter(|id| !voters.contains(id)));
+        let (base, last) = (log.base().index, log.last().index);
+        let terms = (base.0 + 1..=last.0)
+            .filter_map(|index| Some(log.position(Sequence(index))?.term))
+            .collect();
         let term = term
             .0
             .checked_add(TERMS_SKIPPED)
@@ -58,6 +84,14 @@ impl Raft {
         );
         let records =
             journal.0.into_iter().map(|(key, bytes)| Record { key, bytes, lazy: false }).collect();
-        Ok(Adopted { source, last: log.last().index, voters, records })
+        Ok(Adopted {
+            source,
+            last,
+            voters,
+            records,
+            learners: Vec::from_iter(learners),
+            base,
+            terms,
+        })
     }
 }

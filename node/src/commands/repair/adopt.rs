@@ -1,13 +1,16 @@
 //! `repair adopt`: gives a replica that cannot rejoin the journal of a survivor. It then fetches the ledger from that survivor.
 
-use super::{failed, set_ledger_aside};
-use crate::commands::ledger::{Home, height};
+use super::old_ledgers::set_ledger_aside;
+use super::{PACK_DIRECTORY, failed};
+use crate::commands::ledger::{Home, height, unreadable};
 use crate::commands::{CommandError, open_input, tell};
 use crate::journal::{self, Journal, Layout, Records};
-use crate::storage::Kind;
 use crate::storage::place::is_vacant;
+use crate::storage::{Kind, OpenError};
 use conclave_config::ExitCode;
-use conclave_config::home::restoring;
+use conclave_config::home::restoring::{self, Adopted};
+use conclave_consensus::common::types::{ReplicaId, Sequence};
+use conclave_consensus::execution::storage::{Table, TableReader as _};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -15,7 +18,7 @@ use std::path::{Path, PathBuf};
 pub(super) fn run(
     home: &Home,
     packs: &[PathBuf],
-    accepts_loss: bool,
+    (accepts_loss, without): (bool, &[u16]),
 ) -> Result<String, CommandError> {
     if home.genesis.faults().replicas_may_lie() {
         return Err(refusal(
@@ -31,26 +34,33 @@ pub(super) fn run(
         Err(error) if !error.lost() => return Err(error.into()),
         Ok(_) | Err(_) => {}
     }
-    let journals = packs.iter().map(|pack| journal_in(pack, home)).collect::<Result<_, _>>()?;
+    let (packed, journals): (Vec<_>, _) =
+        packs.iter().map(|pack| journal_in(pack, home)).collect::<Result<_, _>>()?;
     let adopted = restoring::adopt(&home.genesis, home.replica, journals).map_err(refusal)?;
     let (source, last) = (packs[adopted.source].display(), adopted.last);
-    if !accepts_loss {
-        let own = home.ledger().ok().and_then(|it| height(&it).ok()).filter(|own| *own > last);
-        let own = own
-            .map(|own| format!(", although this replica's ledger reaches {own}"))
-            .unwrap_or_default();
+    if let Some(height) = block_beyond(home, &adopted)? {
         return Err(refusal(format!(
-            "the log of {source} ends at entry {last}{own}, so later writes would be lost and their fencing tokens issued again; if no \
+            "{} has block {height}, which the log of {source} lacks, so adopting would lose acknowledged writes; to keep them, see \
+             `conclave-node recover`, and to give them up, run `repair set-ledger-aside` first",
+            home.path(Kind::Ledger).display()
+        )));
+    }
+    let is_missing = |id: &&ReplicaId| !packed.contains(&Some(**id)) && !without.contains(&id.0);
+    if let Some(id) = adopted.learners.iter().find(is_missing) {
+        return Err(refusal(format!(
+            "replica {id} has no vote, but may have later writes; add its pack, or `--without {id}` if its journal is lost too"
+        )));
+    }
+    if !accepts_loss {
+        return Err(refusal(format!(
+            "the log of {source} ends at entry {last}, so later writes would be lost and their fencing tokens issued again; if no \
              other of the {} voters has a journal to pack, add --accept-loss",
             adopted.voters.len()
         )));
     }
     let [ledger, path] = [Kind::Ledger, Kind::Journal].map(|kind| home.path(kind));
     if !is_vacant(&ledger).map_err(failed(&ledger))? {
-        tell(&format!(
-            "warning: this replica's ledger may have writes that the log lacks; {}",
-            set_ledger_aside(home)?
-        ));
+        tell(&set_ledger_aside(home)?);
     }
     if !is_vacant(&path).map_err(failed(&path))? {
         journal::set_aside(&path).map_err(failed(&path))?;
@@ -68,7 +78,21 @@ pub(super) fn run(
     ))
 }
 
-fn journal_in(pack: &Path, home: &Home) -> Result<Records, CommandError> {
+/// The last block of this replica's ledger, if the adopted log does not lead to it. A ledger executes only committed entries.
+fn block_beyond(home: &Home, adopted: &Adopted) -> Result<Option<Sequence>, CommandError> {
+    let ledger = match home.salvaged_ledger() {
+        Err(CommandError::Open(OpenError::Missing { .. } | OpenError::Corrupt { .. })) => {
+            return Ok(None);
+        }
+        opened => opened?,
+    };
+    let last = height(&ledger).map_err(unreadable)?;
+    let proof = ledger.get(Table::Commits, &last.0.to_be_bytes()).map_err(unreadable)?;
+    Ok((!adopted.includes(last, &proof.unwrap_or_default())).then_some(last))
+}
+
+/// The replica that has made a pack, if its directory still says so, and the journal in it.
+fn journal_in(pack: &Path, home: &Home) -> Result<(Option<ReplicaId>, Records), CommandError> {
     let unusable = |why: String| {
         refusal(format!(
             "{} has no intact journal of this cluster, as `repair pack` writes it: {why}",
@@ -79,7 +103,8 @@ fn journal_in(pack: &Path, home: &Home) -> Result<Records, CommandError> {
         open_input(pack).map_err(failed(pack))?,
         tempfile::tempdir().map_err(failed(&std::env::temp_dir()))?,
     );
-    unpack_journal(file, directory.path()).map_err(|error| unusable(error.to_string()))?;
+    let replica =
+        unpack_journal(file, directory.path()).map_err(|error| unusable(error.to_string()))?;
     let found = journal::inspect(directory.path(), &home.genesis.cluster(), &home.resources);
     let unpacked = directory.path().to_string_lossy();
     let found = found
@@ -87,13 +112,13 @@ fn journal_in(pack: &Path, home: &Home) -> Result<Records, CommandError> {
     if found.damaged {
         Err(unusable("its last write is damaged".to_owned()))
     } else {
-        Ok(found.records)
+        Ok((replica, found.records))
     }
 }
 
 /// Takes only the plain files directly in `data/journal`, since another organization has made the archive.
-fn unpack_journal(pack: impl io::Read, into: &Path) -> io::Result<()> {
-    let mut archive = tar::Archive::new(io::BufReader::new(pack));
+fn unpack_journal(pack: impl io::Read, into: &Path) -> io::Result<Option<ReplicaId>> {
+    let (mut archive, mut replica) = (tar::Archive::new(io::BufReader::new(pack)), None);
     for entry in archive.entries()? {
         let mut entry = entry.map_err(|_| io::Error::other("it is not a whole tar archive"))?;
         let (path, kind) = (entry.path()?.into_owned(), entry.header().entry_type());
@@ -102,11 +127,15 @@ fn unpack_journal(pack: impl io::Read, into: &Path) -> io::Result<()> {
             && (kind.is_file() || kind.is_gnu_sparse())
         {
             io::copy(&mut entry, &mut std::fs::File::create(into.join(name))?)?;
+            replica = parent
+                .iter()
+                .find_map(|it| it.to_str()?.strip_prefix(PACK_DIRECTORY)?.parse().ok());
         }
     }
     // An archive ends with two empty blocks, of which the first has been read. Without them a cut one would look whole.
     io::Read::read_exact(&mut archive.into_inner(), &mut [0; 512])
-        .map_err(|_| io::Error::other("it is cut short"))
+        .map_err(|_| io::Error::other("it is cut short"))?;
+    Ok(replica.map(ReplicaId))
 }
 
 fn refusal(reason: impl Into<String>) -> CommandError {

@@ -1,11 +1,11 @@
 //! `conclave-node repair`: what an operator does with the files of a stopped replica, for an image that has no shell.
 
 mod adopt;
+mod old_ledgers;
 
-use super::ledger::{Home, height, unreadable};
+use super::ledger::Home;
 use super::{CommandError, binary_output, tell};
 use crate::runtime::evidence;
-use crate::storage::place::{self, is_vacant};
 use crate::storage::{Kind, OpenError, holder};
 use conclave_config::ExitCode;
 use conclave_config::home::members_file;
@@ -14,6 +14,9 @@ use std::fs;
 use std::io::{self, BufWriter, Write as _};
 use std::path::{Path, PathBuf};
 use tokio::signal::unix::{SignalKind, signal};
+
+/// A pack has one directory, whose name is this and the replica's id.
+const PACK_DIRECTORY: &str = "replica";
 
 /// Changes or copies the files of a stopped replica.
 #[derive(Clone, Debug, clap::Args)]
@@ -29,7 +32,13 @@ enum RepairCommand {
     /// Move the ledger aside, so that the replica fetches or restores another. The journal stays.
     SetLedgerAside(Of),
     /// Delete the ledgers that were set aside, to free their space.
-    DeleteOldLedgers(Of),
+    DeleteOldLedgers {
+        /// Delete them even if they have blocks that the replica lacks.
+        #[arg(long)]
+        force: bool,
+        #[command(flatten)]
+        of: Of,
+    },
     /// Mark an evidence file as explained, so that the replica no longer reports it.
     Explain {
         /// The file's name, as `conclave evidence list` shows it.
@@ -47,6 +56,9 @@ enum RepairCommand {
         /// Go on although acknowledged writes may be lost, and fencing tokens may repeat.
         #[arg(long)]
         accept_loss: bool,
+        /// The learners and observers that have no journal to pack.
+        #[arg(long, value_name = "ID,…", value_delimiter = ',')]
+        without: Vec<u16>,
         #[command(flatten)]
         of: Of,
     },
@@ -64,11 +76,13 @@ pub(crate) fn run(args: RepairArgs) -> Result<(), CommandError> {
     let done = match args.command {
         RepairCommand::Wait => return wait(),
         RepairCommand::Pack(of) => return pack(&of.home),
-        RepairCommand::Adopt { packs, accept_loss, of } => {
-            adopt::run(&stopped(&of.home)?, &packs, accept_loss)?
+        RepairCommand::Adopt { packs, accept_loss, without, of } => {
+            adopt::run(&stopped(&of.home)?, &packs, (accept_loss, &without))?
         }
-        RepairCommand::SetLedgerAside(of) => set_ledger_aside(&stopped(&of.home)?)?,
-        RepairCommand::DeleteOldLedgers(of) => delete_old_ledgers(&Home::load(&of.home)?)?,
+        RepairCommand::SetLedgerAside(of) => old_ledgers::set_ledger_aside(&stopped(&of.home)?)?,
+        RepairCommand::DeleteOldLedgers { force, of } => {
+            old_ledgers::delete(&Home::load(&of.home)?, force)?
+        }
         RepairCommand::Explain { name, of } => explain(&NodeConfig::load(&of.home)?.data, &name)?,
     };
     Ok(writeln!(io::stdout(), "{done}")?)
@@ -99,28 +113,6 @@ fn stopped(directory: &Path) -> Result<Home, CommandError> {
     Ok(home)
 }
 
-fn set_ledger_aside(home: &Home) -> Result<String, CommandError> {
-    let path = home.path(Kind::Ledger);
-    if is_vacant(&path).map_err(failed(&path))? {
-        return Ok(format!("there is no ledger at {}", path.display()));
-    }
-    let aside = place::set_aside_within(&path).map_err(failed(&path))?;
-    Ok(format!("the ledger is in {}; keep it until the replica has caught up", aside.display()))
-}
-
-fn delete_old_ledgers(home: &Home) -> Result<String, CommandError> {
-    let path = home.path(Kind::Ledger);
-    if is_vacant(&path).map_err(failed(&path))?
-        || height(&home.ledger()?).map_err(unreadable)?.0 == 0
-    {
-        let message = "the replica has no block, so an old ledger may be the last copy; let it catch up first";
-        return Err(CommandError::new(ExitCode::InvalidInput, message));
-    }
-    let old = place::all_set_aside_within(&path).map_err(failed(&path))?;
-    old.iter().try_for_each(|it| fs::remove_dir_all(it).map_err(failed(it)))?;
-    Ok(format!("old ledgers deleted: {}", old.len()))
-}
-
 fn explain(data: &Path, name: &str) -> Result<String, CommandError> {
     let directory = evidence::directory(data);
     let [file, explained] =
@@ -140,7 +132,7 @@ fn explain(data: &Path, name: &str) -> Result<String, CommandError> {
 fn pack(directory: &Path) -> Result<(), CommandError> {
     let (home, config) = (stopped(directory)?, NodeConfig::load(directory)?);
     let mut archive = tar::Builder::new(BufWriter::new(binary_output()?));
-    let root = PathBuf::from(format!("replica{}", home.replica));
+    let root = PathBuf::from(format!("{PACK_DIRECTORY}{}", home.replica));
     let settings = format!(
         "replica = {}\ngenesis = \"genesis.toml\"\nkey = \"key\"\ndata = \"data\"\n",
         home.replica
