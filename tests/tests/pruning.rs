@@ -139,6 +139,9 @@ fn offline_commands_work(cluster: &Cluster, genesis: &str) {
     let verified = node.ledger("verify", &["-w", "json"]).succeeds().json();
     let export = node.ledger("export", &[]).succeeds();
     assert!(export.stderr.contains("the older ones were pruned"), "{}", export.stderr);
+    for range in [["--from", "1"], ["--to", "1"]] {
+        assert_eq!(node.ledger("export", &range).exits(1).says(&["block 1 is missing"]).stdout, "");
+    }
     let file = cluster.scratch("blocks");
     let audit = |lines: &str, more: &[&str]| -> Value {
         fs::write(&file, lines).expect("our own file");

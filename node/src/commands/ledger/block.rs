@@ -66,12 +66,13 @@ pub(super) fn show(
 /// Prints blocks, one JSON object a line, without gaps.
 pub(super) fn export(
     home: &Home,
-    from: Sequence,
+    asked: Option<Sequence>,
     to: Option<Sequence>,
     out: &mut impl Write,
 ) -> Result<ExitCode, CommandError> {
     let storage = home.decided_ledger()?;
     let tip = height(&*storage).map_err(unreadable)?;
+    let from = asked.unwrap_or(Sequence(1));
     let refused = |message| Err(CommandError::new(ExitCode::InvalidInput, message));
     if let Some(to) = to.filter(|to| *to < from) {
         return refused(format!(
@@ -87,7 +88,14 @@ pub(super) fn export(
     if next > from.max(Sequence(1)) {
         let is_pruned = from < floor(&*storage).map_err(unreadable)?;
         let why = if is_pruned { "; the older ones were pruned" } else { "" };
-        note(&format!("the ledger begins with block {next}{why}"));
+        let begins = format!("the ledger begins with block {next}{why}");
+        if asked.is_some() || to.is_some_and(|to| to < next) {
+            return Err(CommandError::new(
+                ExitCode::Error,
+                format!("block {from} is missing: {begins}"),
+            ));
+        }
+        note(&begins);
     }
     if to.is_some_and(|to| to > tip) {
         note(&format!("the ledger ends at block {tip}"));

@@ -66,9 +66,9 @@ enum LedgerCommand {
         /// The replica's home.
         #[arg(long, value_name = "DIR", env = "CONCLAVE_HOME")]
         home: PathBuf,
-        /// The first block.
-        #[arg(long, value_name = "HEIGHT", default_value_t = 1)]
-        from: u64,
+        /// The first block [default: the ledger's first one].
+        #[arg(long, value_name = "HEIGHT")]
+        from: Option<u64>,
         /// The last block [default: the ledger's last one].
         #[arg(long, value_name = "HEIGHT")]
         to: Option<u64>,
@@ -171,7 +171,7 @@ pub fn run_to(args: LedgerArgs, out: &mut impl Write) -> Result<ExitCode, Comman
             state::export(&Home::load(&home)?, to.map(Sequence), out)
         }
         LedgerCommand::Export { home, from, to, state: false } => {
-            block::export(&Home::load(&home)?, Sequence(from), to.map(Sequence), out)
+            block::export(&Home::load(&home)?, from.map(Sequence), to.map(Sequence), out)
         }
         LedgerCommand::Audit { export, genesis, home, snapshot, output } => {
             let home = home.as_deref().map(Home::load).transpose()?;
