@@ -844,6 +844,19 @@ impl Client {
         answer.await.map_err(|_| ClientError::Stopped)
     }
 
+    /// The status of a learner or observer, over a connection of its own.
+    #[doc(hidden)]
+    pub async fn status_of_learner(
+        &self,
+        learner: Member,
+        patience: Duration,
+    ) -> Result<Vec<DetailedStatus>, ClientError> {
+        let client = self.of_observer(learner)?;
+        let rows = client.detailed_status(patience).await;
+        client.close().await;
+        rows
+    }
+
     /// The consistency of its reads.
     pub(crate) fn consistency(&self) -> Consistency {
         self.consistency

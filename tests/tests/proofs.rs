@@ -229,7 +229,9 @@ fn an_observer_supplies_the_blocks_that_the_voters_have_pruned() {
     client(&format!("get k --proof FILE --observer {observer}"));
     assert_eq!(facts(&cluster)["value"], "old");
 
-    cluster.pass(&["remove-replica", &observer.to_string()]);
+    let removal = ["propose", "remove-replica", &observer.to_string()];
+    cluster.owner(0, &removal).exits(5).says(&[&format!("only replica {observer} has block 1,")]);
+    cluster.pass(&[removal[1], removal[2], "--force"]);
     cluster.conclave(0, &["proposals", "--wait", "--timeout", "60s"]).succeeds();
     run(&cluster, "client0", "receipt get k --out FILE").exits(1).says(&["has pruned the blocks"]);
 }

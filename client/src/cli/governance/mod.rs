@@ -28,6 +28,7 @@ mod fixture;
 pub(crate) mod members;
 pub(super) mod module_file;
 mod newcomer;
+mod old_blocks;
 pub(super) mod prefixes;
 pub(super) mod proposals;
 pub(super) mod propose;

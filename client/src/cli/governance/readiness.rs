@@ -17,7 +17,7 @@ use super::checks::SILENCE;
 use crate::cli::output::Failure;
 
 /// The pause between two looks.
-const PAUSE: Duration = Duration::from_millis(200);
+pub(super) const PAUSE: Duration = Duration::from_millis(200);
 /// Characters shown of a replica's own words.
 const WORDS_MAX: usize = 200;
 /// A decision takes three messages in a row, and its request a fourth.

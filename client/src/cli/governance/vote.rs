@@ -13,8 +13,8 @@ use conclave_module::Module;
 
 use super::taken_over::TakenOver;
 use super::{
-    addresses, ask, checks, consequences, deploying, module_file, newcomer, prefixes, readiness,
-    rehearsal, repeated, report,
+    addresses, ask, checks, consequences, deploying, module_file, newcomer, old_blocks, prefixes,
+    readiness, rehearsal, repeated, report,
 };
 use crate::cli::common::require_proofs;
 use crate::cli::output::Failure;
@@ -123,6 +123,9 @@ async fn check(
     let mut warnings = checks::warnings(client.genesis(), overview, motion);
     if !force {
         warnings.extend(refuse_risks(client, overview, motion).await?);
+        if let Some(leaver) = checks::leaver(motion) {
+            warnings.extend(old_blocks::check(client, overview, leaver, evidence.is_some()).await?);
+        }
     }
     warnings.extend(consequences::of(client, overview, motion).await?);
     warnings.extend(newcomer::check_keys(client, motion, force).await?);
