@@ -32,7 +32,8 @@ pub enum SealChange {
     Add(Vec<Signed<Recipient>>),
     /// Removes this organization. It can still read what was written before.
     Remove(String),
-    /// Gives each recipient its [newest key](Client::newest_recipient), and removes those that were expelled.
+    /// Gives each recipient its [newest key](Client::newest_recipient), and removes those that were expelled. Near the
+    /// last generation it only removes.
     Renew,
     /// Takes over a seal whose organization was expelled or whose signer was replaced, for the owner's organization and these
     /// recipients. They get none of the earlier secrets. It needs cluster version 5.
@@ -84,6 +85,11 @@ impl Client {
             | SealChange::TakeOver(added) => {
                 for recipient in added {
                     ownership.add(&mut draft, recipient)?;
+                }
+                if !draft.keeps_reserve() {
+                    return refused(format!(
+                        "{prefix:?} needs its last generations to remove recipients; seal another prefix, and write new values there"
+                    ));
                 }
             }
             SealChange::Renew => self.renew(&ownership, &mut draft).await?,
@@ -206,15 +212,23 @@ impl Client {
     }
 
     async fn renew(&self, ownership: &Ownership, draft: &mut Draft) -> Result<(), ClientError> {
-        for present in Vec::from_iter(draft.signed_recipients().cloned()) {
-            let (name, number) = (present.value.organization.clone(), present.value.number);
+        for name in Vec::from_iter(draft.recipients().map(|it| it.organization.clone())) {
             if !ownership.overview.governance.organizations.contains_key(&name) {
                 draft.remove(&name);
-            } else if let Some(newest) = self.newest_known(ownership, &name, Some(present)).await?
-                && newest.value.number > number
-            {
-                ownership.add(draft, newest)?;
             }
+        }
+        let mut renewed = draft.clone();
+        for present in draft.signed_recipients() {
+            let Recipient { organization, number, .. } = &present.value;
+            if let Some(newest) =
+                self.newest_known(ownership, organization, Some(present.clone())).await?
+                && newest.value.number > *number
+            {
+                ownership.add(&mut renewed, newest)?;
+            }
+        }
+        if renewed.keeps_reserve() {
+            *draft = renewed;
         }
         Ok(())
     }

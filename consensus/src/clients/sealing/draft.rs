@@ -26,6 +26,8 @@ pub struct Draft {
     keys: Vec<FormerKey>,
     /// The secrets so far.
     secrets: Vec<Secret>,
+    /// The recipients of the generation before, and how many generations can follow that one.
+    before: Option<(Vec<Recipient>, usize)>,
 }
 
 impl Draft {
@@ -43,6 +45,7 @@ impl Draft {
             recipients,
             keys: Vec::new(),
             secrets,
+            before: None,
         }
     }
 
@@ -56,6 +59,10 @@ impl Draft {
             number: generation.number.saturating_add(1),
             previous: generation.fingerprint(),
             recipients: generation.wraps.iter().map(named).collect(),
+            before: Some((
+                generation.recipients().cloned().collect(),
+                generation.successors_left(),
+            )),
             ..Self::first(cluster, &generation.prefix, &generation.organization, secrets)
         }
     }
@@ -113,6 +120,17 @@ impl Draft {
     /// Removes a recipient, and returns whether it was one.
     pub fn remove(&mut self, organization: &str) -> bool {
         self.recipients.remove(organization).is_some()
+    }
+
+    /// Whether it only removes recipients, or else leaves a generation for the removal of each one but the sealer. After the last
+    /// generation nobody could be shut out any more.
+    #[must_use]
+    pub fn keeps_reserve(&self) -> bool {
+        self.before.as_ref().is_none_or(|(before, left)| {
+            let only_removes = self.recipients.len() < before.len()
+                && self.recipients().all(|it| before.contains(it));
+            only_removes || self.recipients.len() <= *left
+        })
     }
 
     /// The generation for this owner to sign. Each call draws another secret, because an attempt that was denied has told its

@@ -32,12 +32,14 @@ pub struct Keyring {
     chains: BTreeMap<String, Chain>,
 }
 
-/// The generations of a prefix that were read, from the newest one down.
+/// The newest generation of a prefix, and what is known of those before it.
 #[derive(Clone, Debug)]
 struct Chain {
     newest: Arc<Signed<Generation>>,
-    /// Their fingerprints, and that of the one below them.
+    /// The fingerprints of the generations from which it is known to follow, its own included.
     fingerprints: Vec<Digest>,
+    /// The number of the earlier generation that was last compared with it.
+    compared: Option<u32>,
     /// The secrets of the newest generation.
     secrets: Vec<Secret>,
     /// The secrets from before the client was removed or the prefix was taken over, with which it only reads.
@@ -131,13 +133,13 @@ impl Keyring {
     pub fn missing_to_write(&self, key: &[u8]) -> Option<Operation> {
         let seal = self.list.over(key)?;
         let trusted = self.trusted.get(&seal.prefix)?;
-        // If the signer has changed, the client distrusts the seal anyway, so the generations in between are not read.
-        let oldest = if trusted.signer == seal.signer {
-            trusted.generation.saturating_add(1).min(seal.generation)
-        } else {
-            seal.generation
-        };
-        self.next_read(seal, oldest)
+        let Some(chain) = self.chains.get(&seal.prefix) else { return Some(show(seal)) };
+        // If the signer has changed, the client distrusts the seal anyway.
+        let is_open = trusted.signer == seal.signer
+            && trusted.generation < seal.generation
+            && !chain.fingerprints.contains(&trusted.fingerprint)
+            && chain.compared != Some(trusted.generation);
+        is_open.then(|| show(trusted))
     }
 
     /// The read that may help to decrypt this value. If this returns the read of the list although the list was just read, no
@@ -152,7 +154,7 @@ impl Keyring {
         let id = Envelope::parse(value)?.secret;
         let Some(seal) = self.list.over(key) else { return Some(Operation::ListSeals) };
         let Some(chain) = self.chains.get(&seal.prefix) else {
-            return self.next_read(seal, seal.generation);
+            return Some(show(seal));
         };
         // A later generation may have made this client a recipient. Announcements wait for a sync, so a value can overtake them.
         let is_outdated = !is_announced || !chain.newest.value.secrets.contains(&id);
@@ -163,7 +165,7 @@ impl Keyring {
     /// the newest generation are kept.
     ///
     /// # Errors
-    /// If it is not the generation that the list or its successor names, or lacks its signature.
+    /// If it is not the generation that was missing, or lacks its signature.
     pub fn learn(
         &mut self,
         signed: Signed<Generation>,
@@ -174,11 +176,14 @@ impl Keyring {
         let unproven = Cause::Unproven.under(&generation.prefix);
         let Some(seal) = self.list.get(&generation.prefix) else { return Err(unproven) };
         if let Some(chain) = self.chains.get_mut(&seal.prefix) {
-            // The signature of the newest generation covers the fingerprints of all others.
-            if chain.fingerprints.last() != Some(&fingerprint) {
+            if self.trusted.get(&seal.prefix).is_none_or(|it| it.generation != generation.number) {
                 return Err(unproven);
             }
-            chain.fingerprints.push(previous);
+            chain.compared = Some(generation.number);
+            // Each generation adds a new secret, so only its successors list all its secrets first.
+            if chain.newest.value.secrets.starts_with(&generation.secrets) {
+                chain.fingerprints.push(fingerprint);
+            }
         } else {
             let is_signed = is_signed_by(&signed, &seal.signer, &self.cluster)
                 || mistake!("generation-signature-unchecked");
@@ -189,6 +194,7 @@ impl Keyring {
             let chain = Chain {
                 newest: Arc::new(signed),
                 fingerprints: vec![fingerprint, previous],
+                compared: None,
                 no_key: secrets.as_ref().err().cloned(),
                 secrets: secrets.unwrap_or_default(),
                 former_secrets: Vec::new(),
@@ -318,14 +324,6 @@ impl Keyring {
         Err(cause.under(&seal.prefix))
     }
 
-    /// The read of the next generation below those that are known, unless that lies below `lowest`.
-    fn next_read(&self, seal: &Seal, lowest: u32) -> Option<Operation> {
-        let known = self.chains.get(&seal.prefix).map_or(0, |it| it.fingerprints.len() - 1);
-        let number = seal.generation.checked_sub(u32::try_from(known).ok()?)?;
-        (number >= lowest.max(1))
-            .then(|| Operation::ShowGeneration { prefix: seal.prefix.clone(), number })
-    }
-
     /// Checks that the listed generation is the trusted one, or follows from it under the same signer.
     fn check_trust(&self, seal: &Seal) -> Result<(), Cause> {
         let trusted = self.trusted.get(&seal.prefix).ok_or(Cause::WentBack(seal.fingerprint))?;
@@ -362,6 +360,11 @@ impl Keyring {
         let lost = self.trusted.values().filter(|seal| self.list.get(&seal.prefix).is_none());
         self.lost = lost.filter(|_| !mistake!("lost-seal-forgotten")).cloned().collect();
     }
+}
+
+/// The read of the generation that this entry of a list names.
+fn show(seal: &Seal) -> Operation {
+    Operation::ShowGeneration { prefix: seal.prefix.clone(), number: seal.generation }
 }
 
 impl Chain {

@@ -200,6 +200,14 @@ impl Generation {
         secrets.iter().map(Secret::id).eq(self.secrets.iter().copied()).then_some(secrets)
     }
 
+    /// How many generations can follow this one, unless the prefix is taken over.
+    #[must_use]
+    pub fn successors_left(&self) -> usize {
+        let count = self.number - self.last_before_takeover().unwrap_or(0);
+        (GENERATIONS_MAX.saturating_sub(count) as usize)
+            .min(SECRETS_MAX.saturating_sub(self.secrets.len()))
+    }
+
     /// Checks all that does not depend on the ledger or on signatures.
     ///
     /// # Errors

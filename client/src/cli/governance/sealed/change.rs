@@ -154,22 +154,26 @@ impl Renew {
         common: &Common,
     ) -> Result<(), Failure> {
         let draft = client.plan_seal(prefix, SealChange::Renew).await.map_err(ask::explain)?;
-        if client
-            .generation(prefix.as_bytes())
-            .await?
-            .is_some_and(|it| it.recipients().ne(draft.recipients()))
-        {
+        let present = client.generation(prefix.as_bytes()).await?;
+        if present.as_ref().is_some_and(|it| it.recipients().ne(draft.recipients())) {
             renewed.push(apply(client, &draft, self.dry_run, common).await?);
         }
         let is_replaced = |it: &&Recipient| {
             seals.has_replaced(it) || !overview.is_owner_in(it.owner, &it.organization)
         };
-        draft.recipients().find(is_replaced).map_or(Ok(()), |old| {
-            Err(Failure::invalid(format!(
-                "{prefix:?} is still sealed for {}, although that key or its owner was replaced; ask for the new recipient file, and give it to `conclave sealed add`",
-                named(old)
-            )))
-        })
+        let old = Vec::from_iter(draft.recipients().filter(is_replaced).map(named)).join(", ");
+        if old.is_empty() {
+            return Ok(());
+        }
+        let advice = if present.is_some_and(|it| it.successors_left() < draft.recipients().count())
+        {
+            "its last generations can only remove recipients, so run `conclave sealed remove`, or seal another prefix"
+        } else {
+            "ask for the new recipient file, and give it to `conclave sealed add`"
+        };
+        Err(Failure::invalid(format!(
+            "{prefix:?} is still sealed for {old}, although that key or its owner was replaced; {advice}"
+        )))
     }
 }
 
