@@ -89,4 +89,6 @@ fn goes_on_in_the_future(setup: &Setup) {
         let told = cluster.nodes[0].log_text().contains(says);
         told.then_some(()).ok_or_else(|| "it does not".to_owned())
     });
+    let doctor = cluster.conclave(0, &["doctor"]).exits(5).stdout;
+    assert!(doctor.contains("The ledger's time is in the future until"), "{doctor}");
 }

@@ -38,6 +38,11 @@ impl PruningMetrics {
         Sequence(self.floor.get().unsigned_abs())
     }
 
+    /// Whether the disk was too full for the last snapshot.
+    pub(crate) fn lacks_space(&self) -> bool {
+        self.lacks_space.get() > 0
+    }
+
     pub(crate) fn show_floor(&self, floor: Sequence) {
         self.floor.set(gauge(floor.0));
     }

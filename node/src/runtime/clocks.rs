@@ -127,11 +127,17 @@ impl Clocks {
             .then(|| format!("; the ledger accepts its request to rejoin from {}", date(from)))
     }
 
+    /// By how much the ledger's time is in the future, if that is more than clocks may differ.
+    pub(crate) fn ledger_ahead_ms(&self) -> Option<u64> {
+        let ahead_ms = self.ledger.load(Ordering::Relaxed).saturating_sub(wall().0);
+        (ahead_ms > self.rules().window_ms).then_some(ahead_ms)
+    }
+
     /// Notes the time of an executed block. It is in the future if the clocks of a quorum were.
     pub(crate) fn executed(&self, time: Timestamp) {
         self.ledger.store(time.0, Ordering::Relaxed);
-        let ahead_ms = time.0.saturating_sub(wall().0);
-        let is_ahead = ahead_ms > self.rules().window_ms;
+        let ahead_ms = self.ledger_ahead_ms();
+        let is_ahead = ahead_ms.is_some();
         if self.ledger_ahead.swap(is_ahead, Ordering::Relaxed) != is_ahead {
             if is_ahead {
                 let who_waits = if self.proposals_are_checked {

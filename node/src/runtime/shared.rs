@@ -290,6 +290,9 @@ impl Shared {
         details.checkpoints = self.ledger.checkpoints();
         details.dispute = self.ledger.dispute();
         details.disk_low = self.metrics.disk.is_low();
+        details.ledger_differences = self.failure.divergences.load(Ordering::Relaxed);
+        details.ledger_ahead_ms = self.clocks.ledger_ahead_ms();
+        details.snapshot_lacks_space = self.metrics.pruning.lacks_space();
         details.floor = Some(self.metrics.pruning.floor());
         details.first_block = Some(Sequence(self.progress.first_block.load(Ordering::Relaxed)));
         details.recent_view_changes = Some(self.view_changes.recent());

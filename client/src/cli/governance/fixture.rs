@@ -37,7 +37,7 @@ pub(super) fn genesis(protocol: &str, replicas: u8) -> Genesis {
 }
 
 /// A cluster whose replicas are still those of the genesis, each with an owner.
-pub(super) fn overview(replicas: u8) -> Overview {
+pub(in crate::cli) fn overview(replicas: u8) -> Overview {
     let owned = |id| Ownership { owner: Some(owner(id)), ..Ownership::default() };
     let ownerships = (0..replicas).map(|id| (ReplicaId(id.into()), owned(id))).collect();
     Overview {

@@ -24,7 +24,7 @@ mod consequences;
 mod decision;
 mod deploying;
 #[cfg(test)]
-mod fixture;
+pub(super) mod fixture;
 pub(crate) mod members;
 pub(super) mod module_file;
 mod newcomer;

@@ -33,7 +33,7 @@ impl Doctor {
         let survey = Survey::take(&client, common).await?;
         let rows = &survey.rows;
         let genesis = client.genesis();
-        let cluster = Cluster::now(genesis, rows);
+        let cluster = Cluster { learners: &survey.learners, ..Cluster::now(genesis, rows) };
         let Diagnosis { takes_writes, mut findings } = examine(&cluster);
         if let Some(cause) = refusal::explain(rows, common) {
             findings.retain(|finding| {

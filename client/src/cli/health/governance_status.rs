@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use std::time::Duration;
 use tokio::task::JoinSet;
 
+use super::caps;
 use super::findings::{Finding, Severity, entries, names};
 use crate::cli::common::{Common, STATUS_TIMEOUT};
 use crate::cli::governance::any_proposal::AnyProposal;
@@ -34,6 +35,8 @@ pub(crate) struct Survey {
     /// `None` before the switch, and if too few replicas reply.
     overview: Option<Overview>,
     extended_proposals: Proposals,
+    /// The number of applications that were deployed or have a reserved prefix.
+    applications: usize,
     /// A row for each learner and observer.
     pub(crate) learners: Vec<DetailedStatus>,
 }
@@ -73,6 +76,7 @@ impl Survey {
                 let listed =
                     ask::extended_proposals_as(Consistency::Stale, &reader, overview).await;
                 survey.extended_proposals = listed.unwrap_or_default();
+                survey.applications = reader.applications().await.map_or(0, |it| it.0.len());
             }
         }
         Ok(survey)
@@ -92,6 +96,7 @@ impl Survey {
             version,
             overview: None,
             extended_proposals: Proposals::default(),
+            applications: 0,
             learners: Vec::new(),
         }
     }
@@ -201,6 +206,7 @@ impl Survey {
             findings.push(notice("change-pending", problem, advice));
         }
         findings.extend(self.admitted().map(|learner| self.learner(learner)));
+        findings.extend(caps::of_cluster(overview, self.applications));
         findings
     }
 

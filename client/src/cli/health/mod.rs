@@ -1,5 +1,6 @@
 //! The commands that say how a cluster is doing, and what is wrong with it.
 
+mod caps;
 pub(crate) mod connectivity;
 pub(crate) mod doctor;
 pub(crate) mod findings;

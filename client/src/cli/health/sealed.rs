@@ -7,6 +7,7 @@ use conclave_client_lib::sealing::{Generation, Recipient, Seals};
 use conclave_config::home::seals_file::SealsFile;
 use conclave_consensus::execution::governance::{Organization, Overview};
 
+use super::caps;
 use super::findings::{Finding, Severity};
 use crate::cli::common::Common;
 
@@ -49,6 +50,7 @@ async fn examine(
             advice: "Run `conclave sealed recipient --next` again.".to_owned(),
         });
     }
+    findings.extend(caps::of_seals(&seals, &own));
     for prefix in seals.prefixes.iter().map(|seal| seal.prefix.as_bytes()) {
         let generation = client.generation(prefix).await?;
         let Some(generation) =
@@ -56,6 +58,7 @@ async fn examine(
         else {
             continue;
         };
+        findings.extend(caps::of_generations(&generation));
         findings.extend(unwanted_reader(&generation, &own, &seals, &overview));
         match client.check_can_seal(prefix).await {
             Err(error) if error.kind() == ErrorKind::Sealed => findings.push(Finding {
@@ -66,7 +69,7 @@ async fn examine(
             }),
             other => other?,
         }
-        if findings.len() >= FINDINGS_MAX {
+        if findings.iter().filter(|it| it.severity != Severity::Notice).count() >= FINDINGS_MAX {
             break;
         }
     }

@@ -179,7 +179,7 @@ mod tests {
         let (sizes, protocol) = (Faults::Byzantine.of(4), Algorithm::Pbft);
         picture(
             "test",
-            &Cluster { rows, sizes, protocol, window: None, now_ms: 0 },
+            &Cluster { rows, learners: &[], sizes, protocol, window: None, now_ms: 0 },
             &Proofs::new(),
             100,
         )

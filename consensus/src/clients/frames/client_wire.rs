@@ -195,6 +195,12 @@ pub struct StatusDetails {
     /// The peers for whose links batches have lately had to queue, each with the bytes that its link carried and their time.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub saturated_links: BTreeMap<ReplicaId, Transfer>,
+    /// How often its ledger differed from a certified state since it started.
+    pub ledger_differences: u64,
+    /// By how much the ledger's time is ahead of its clock, milliseconds, if that exceeds `clock_window_ms`.
+    pub ledger_ahead_ms: Option<u64>,
+    /// Whether its disk is too full for the pruning snapshot that is due.
+    pub snapshot_lacks_space: bool,
 }
 
 /// One frame's way to a peer.

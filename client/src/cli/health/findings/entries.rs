@@ -73,10 +73,27 @@ fn gap(row: &DetailedStatus, rows: &[&DetailedStatus]) -> Option<Finding> {
     let first_block = |row: &DetailedStatus| row.details.as_ref()?.first_block;
     let floor = row.details.as_ref()?.floor?;
     let first = first_block(row).filter(|first| first.0 > floor.0.max(1))?;
-    let advice = if rows.iter().any(|other| first_block(other).is_some_and(|it| it < first)) {
-        "It fetches them from its peers."
-    } else {
-        "No replica that replies has them any more, so its ledger keeps this gap."
+    // An empty ledger begins with block 1 too.
+    let has_blocks =
+        |other: &&DetailedStatus| other.replica.status.as_ref().is_ok_and(|it| it.height.0 > 0);
+    let others = rows.iter().copied().filter(has_blocks);
+    let advice = match others.clone().filter_map(first_block).min().filter(|oldest| *oldest < first)
+    {
+        Some(oldest) => {
+            let holders = Vec::from_iter(others.filter(|other| first_block(other) == Some(oldest)));
+            let copies = if holders.len() == 1 {
+                "1 copy".to_owned()
+            } else {
+                format!("{} copies", holders.len())
+            };
+            format!(
+                "It fetches them from its peers, which report {copies} of block {oldest}: {}.",
+                names(holders)
+            )
+        }
+        None => {
+            "No replica that replies has them any more, so its ledger keeps this gap.".to_owned()
+        }
     };
     Some(Finding {
         severity: Severity::Notice,
@@ -85,7 +102,7 @@ fn gap(row: &DetailedStatus, rows: &[&DetailedStatus]) -> Option<Finding> {
             "{} lacks blocks below {first}, although it has not pruned them.",
             name(row)
         ),
-        advice: advice.into(),
+        advice,
     })
 }
 
@@ -174,4 +191,25 @@ fn unfinished_rotation(row: &DetailedStatus, home: &HomeStatus) -> Option<Findin
             member.id
         ),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::{details, healthy, said};
+    use super::*;
+
+    #[test]
+    fn a_gap_is_reported_with_the_copies_of_the_oldest_block() {
+        let mut rows = healthy(900);
+        for (row, (floor, first)) in rows.iter_mut().zip([(1, 1), (1, 1), (500, 500), (1, 700)]) {
+            row.details = details(&format!(r#"{{"floor":{floor},"first_block":{first}}}"#));
+        }
+        said(&mut rows[1]).height.0 = 0;
+        let all = Vec::from_iter(&rows);
+        let advice = Vec::from_iter(rows.iter().filter_map(|row| Some(gap(row, &all)?.advice)));
+        assert_eq!(
+            advice,
+            ["It fetches them from its peers, which report 1 copy of block 1: acme (0)."]
+        );
+    }
 }

@@ -1,4 +1,4 @@
-//! Compares the replicas' ledgers by the checkpoints that they report.
+//! Findings about the replicas' ledgers: whether they differ, or have differed.
 
 use conclave_client_lib::client::DetailedStatus;
 use conclave_consensus::common::message::Checkpoint;
@@ -47,6 +47,18 @@ pub(super) fn groups(cluster: &Cluster<'_>) -> Option<Finding> {
         condition: "ledgers-differ",
         problem: format!("The ledgers differ at block {height}: {}.", each.join("; ")),
         advice: advice.into(),
+    })
+}
+
+/// Reports replicas that have given up blocks for a certified state. That takes seconds, so the finding lasts until they restart.
+pub(super) fn replaced(cluster: &Cluster<'_>) -> Option<Finding> {
+    cluster.saying(|it| it.ledger_differences > 0).map(|names| Finding {
+        severity: Severity::Impaired,
+        condition: "ledger-replaced",
+        problem: format!("The ledger of {names} differed from the certified state, so writes that it acknowledged may be gone."),
+        advice: "Check saved receipts before its next restart ends this finding; see \"A ledger differs from the certified state\" in \
+                 docs/operate/incidents.md."
+            .into(),
     })
 }
 

@@ -1,6 +1,8 @@
 //! Findings about the machines that replicas run on: clocks, disks and kernels.
 
 use conclave_client_lib::client::DetailedStatus;
+use conclave_config::date;
+use conclave_consensus::common::types::Timestamp;
 use conclave_crypto::transport_limits::REPLICA_SOCKET_BUFFER;
 
 use super::{Cluster, Finding, Severity, name, names};
@@ -42,14 +44,40 @@ pub(super) fn clocks(cluster: &Cluster<'_>) -> Vec<Finding> {
     cluster.rows.iter().filter_map(finding).collect()
 }
 
+/// Reports that the ledger's time is in the future, by the clocks of f+1 voters.
+pub(super) fn ledger_time(cluster: &Cluster<'_>) -> Option<Finding> {
+    let ahead = cluster.rows.iter().filter_map(|row| row.details.as_ref()?.ledger_ahead_ms);
+    let mut ahead = Vec::from_iter(ahead);
+    ahead.sort_unstable();
+    let ahead_ms = ahead.into_iter().nth_back(cluster.sizes.f_plus_one() - 1)?;
+    Some(Finding {
+        severity: Severity::Impaired,
+        condition: "ledger-time-ahead",
+        problem: format!(
+            "The ledger's time is in the future until {}, so checkpoints come only every checkpoint_interval blocks, and proofs and \
+             snapshots lag.",
+            date(Timestamp(cluster.now_ms.saturating_add(ahead_ms)))
+        ),
+        advice: "If the clocks are behind, correct them. If they were ahead before, wait, or write until the next checkpoint is due.".into(),
+    })
+}
+
+/// Reports replicas that cannot prune.
+pub(super) fn snapshots(cluster: &Cluster<'_>) -> Option<Finding> {
+    cluster.saying(|it| it.snapshot_lacks_space).map(|full| Finding {
+        severity: Severity::Impaired,
+        condition: "snapshot-lacks-space",
+        problem: format!("The disk of {full} is too full for a pruning snapshot, so its blocks are not pruned."),
+        advice: "Free some space there before the ledger fills the rest; the replica's log says how much.".into(),
+    })
+}
+
 /// Reports replicas whose disks are nearly full.
 pub(super) fn disks(cluster: &Cluster<'_>) -> Option<Finding> {
-    let low = |row: &DetailedStatus| row.details.as_ref().is_some_and(|details| details.disk_low);
-    let low: Vec<_> = cluster.rows.iter().filter(|row| low(row)).collect();
-    (!low.is_empty()).then(|| Finding {
+    cluster.saying(|it| it.disk_low).map(|low| Finding {
         severity: Severity::Impaired,
         condition: "disk-low",
-        problem: format!("The disk is nearly full where {} has its data.", names(low)),
+        problem: format!("The disk is nearly full where {low} has its data."),
         advice: "Free some space there: a replica stops when its disk is full.".into(),
     })
 }
@@ -132,6 +160,17 @@ mod tests {
         let (conditions, text) = found(&(0..5).map(replica).collect::<Vec<_>>());
         assert_eq!(conditions, ["clock", "clock"], "{text}");
         assert!(!text.contains("behind"), "{text}");
+    }
+
+    #[test]
+    fn the_ledgers_time_is_in_the_future_when_more_than_one_replica_says_so() {
+        let mut rows = healthy(1000);
+        rows[0].details = details(r#"{"ledger_ahead_ms":999999999999}"#);
+        assert_eq!(found(&rows).0, Vec::<&str>::new());
+        rows[1].details = details(r#"{"ledger_ahead_ms":86400000}"#);
+        let (conditions, text) = found(&rows);
+        assert_eq!(conditions, ["ledger-time-ahead"]);
+        assert!(text.contains("until 1970-01-02"), "{text}");
     }
 
     #[test]

@@ -3,6 +3,8 @@
 //! A replica may lie. A finding about the whole cluster therefore rests on how many replicas report the same, a height
 //! counts as reached if f+1 replicas report it, and texts from replicas are cut.
 
+#[cfg(test)]
+mod alerts_tests;
 pub(crate) mod entries;
 mod ledgers;
 mod links;
@@ -41,6 +43,8 @@ const REASONS_MAX: usize = 3;
 pub(crate) struct Cluster<'a> {
     /// A row for each replica.
     pub rows: &'a [DetailedStatus],
+    /// A row for each learner and observer, if they were asked.
+    pub learners: &'a [DetailedStatus],
     /// The number of replicas and the quorums that follow from it.
     pub sizes: Quorums,
     /// The protocol of agreement.
@@ -114,6 +118,7 @@ pub(crate) fn examine(cluster: &Cluster<'_>) -> Diagnosis {
     let groups = ledgers::groups(cluster);
     let has_groups = groups.is_some();
     findings.extend(groups);
+    findings.extend(ledgers::replaced(cluster));
     findings.extend(silent(cluster));
     findings.extend(full(cluster));
     findings.extend(unfinished::left_behind(cluster));
@@ -130,7 +135,9 @@ pub(crate) fn examine(cluster: &Cluster<'_>) -> Diagnosis {
     findings.extend(links::slow_leader(cluster));
     findings.extend(links::learned_timeout(cluster));
     findings.extend(machines::clocks(cluster));
+    findings.extend(machines::ledger_time(cluster));
     findings.extend(machines::disks(cluster));
+    findings.extend(machines::snapshots(cluster));
     findings.extend(machines::lost_entries(cluster));
     findings.extend(machines::socket_buffers(cluster));
     findings.extend(versions(cluster));
@@ -180,6 +187,7 @@ impl<'a> Cluster<'a> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         Self {
             rows,
+            learners: &[],
             sizes: genesis.faults().of(rows.len()),
             protocol: Algorithm::of(genesis),
             window: genesis.faults().replicas_may_lie().then_some(genesis.limits.window),
@@ -190,6 +198,17 @@ impl<'a> Cluster<'a> {
     fn answers(&self) -> impl Iterator<Item = (&'a DetailedStatus, &'a NodeStatus)> {
         let answer = |row: &'a DetailedStatus| Some((row, &**row.replica.status.as_ref().ok()?));
         self.rows.iter().filter_map(answer)
+    }
+
+    /// The details of all voters, learners and observers that have sent them.
+    fn details(&self) -> impl Iterator<Item = (&'a DetailedStatus, &'a StatusDetails)> + Clone {
+        self.rows.iter().chain(self.learners).filter_map(|row| Some((row, row.details.as_ref()?)))
+    }
+
+    /// The names of the voters, learners and observers that say this of themselves, if any do.
+    fn saying(&self, says: impl Fn(&StatusDetails) -> bool) -> Option<String> {
+        let names = names(self.details().filter(|(_, it)| says(it)).map(|(row, _)| row));
+        (!names.is_empty()).then_some(names)
     }
 
     /// The replicas that neither answer nor refuse this client.
@@ -565,7 +584,8 @@ pub(crate) mod tests {
     pub(crate) fn found(rows: &[DetailedStatus]) -> (Vec<&'static str>, String) {
         let sizes = Faults::Byzantine.of(rows.len());
         let protocol = Algorithm::Pbft;
-        let cluster = Cluster { rows, sizes, protocol, window: Some(256), now_ms: 100_000 };
+        let cluster =
+            Cluster { rows, learners: &[], sizes, protocol, window: Some(256), now_ms: 100_000 };
         let findings = examine(&cluster).findings;
         let text = findings.iter().map(|it| format!("{} {}\n", it.problem, it.advice)).collect();
         (findings.iter().map(|it| it.condition).collect(), text)

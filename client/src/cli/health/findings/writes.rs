@@ -172,7 +172,8 @@ mod tests {
     fn told(protocol: Algorithm, rows: &[DetailedStatus]) -> (Option<bool>, String) {
         let faults = Faults::tolerated_by(protocol.name());
         let (sizes, window) = (faults.of(rows.len()), faults.replicas_may_lie().then_some(256));
-        let diagnosis = examine(&Cluster { rows, sizes, protocol, window, now_ms: 0 });
+        let diagnosis =
+            examine(&Cluster { rows, learners: &[], sizes, protocol, window, now_ms: 0 });
         let lines = diagnosis.findings.iter().map(|it| format!("{} {}\n", it.problem, it.advice));
         (diagnosis.takes_writes, lines.collect())
     }
