@@ -1,4 +1,5 @@
-//! Filling in the blocks below a transferred state, slowly, beside everything else.
+//! Filling in the blocks below a transferred state. It pauses after each reply during which the ledger has executed a block, so
+//! that it takes little from a busy cluster.
 //!
 //! Only the ledger's owner writes blocks. After each write it reports which block is missing next, and only then is
 //! that block asked for, so that a busy owner slows the filling and not the other way round. While a state is fetched
@@ -37,6 +38,10 @@ pub(super) struct Filling<S> {
     missing: Option<Sequence>,
     /// The peer whose blocks the ledger's owner has not stored yet.
     storing: Option<ReplicaId>,
+    /// The ledger's height at the last reply.
+    tip: Sequence,
+    /// Whether that height had not changed since the reply before.
+    is_idle: bool,
 }
 
 impl<S: Storage> Filling<S> {
@@ -46,7 +51,16 @@ impl<S: Storage> Filling<S> {
         check: CertificateCheck,
     ) -> Self {
         let older = OlderBlocks::default();
-        Self { ledger, genesis, check, older, missing: None, storing: None }
+        Self {
+            ledger,
+            genesis,
+            check,
+            older,
+            missing: None,
+            storing: None,
+            tip: Sequence(0),
+            is_idle: false,
+        }
     }
 
     pub(super) fn add_peer(&mut self, peer: ReplicaId) {
@@ -88,7 +102,9 @@ impl<S: Storage> Filling<S> {
             self.older.faulty(peer);
         }
         self.missing = missing;
-        self.older.stored(now_ms);
+        if !self.is_idle {
+            self.older.stored(now_ms);
+        }
         liar
     }
 
@@ -127,7 +143,8 @@ impl<S: Storage> Filling<S> {
                 }
             }
         }
-        self.storing = Some(from);
+        let tip = self.ledger.height()?;
+        (self.storing, self.is_idle) = (Some(from), std::mem::replace(&mut self.tip, tip) == tip);
         Ok(Filled::Blocks(blocks))
     }
 

@@ -59,3 +59,18 @@ fn no_blocks_are_asked_for_while_a_state_is_fetched_and_late_ones_are_dropped() 
     let late = filling.on_message(peer, answer(&question, &ledger), 1_000_000).unwrap();
     assert_eq!(late, Filled::Nothing);
 }
+
+#[test]
+fn filling_pauses_only_while_the_ledger_executes_blocks() {
+    let (peers, ledger) = (ledger_of(5, 10).reader(), ledger_of(7, 10).reader());
+    let mut filling = filling(&ledger, Box::new(|_, _| Ok(())));
+    filling.stored(Some(Sequence(5)), true, 0);
+    let mut pauses_at = |now_ms| {
+        let (peer, question) = filling.poll(now_ms).expect("a question");
+        filling.on_message(peer, answer(&question, &peers), now_ms).unwrap();
+        filling.stored(Some(Sequence(5)), true, now_ms);
+        filling.poll(now_ms).is_none()
+    };
+    assert!(pauses_at(1_000), "the ledger has grown");
+    assert!(!pauses_at(2_000));
+}

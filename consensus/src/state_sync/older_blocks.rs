@@ -1,7 +1,7 @@
 //! Asking peers for the blocks below a transferred state.
 //!
 //! One request is sent at a time, from the certified block downwards, to the peer that was asked longest ago. Nothing
-//! is urgent: the next request waits until the last answer is on the disk, and a little longer. A peer that began with
+//! is urgent: the next request waits until the last answer is on the disk, and longer if the caller pauses. A peer that began with
 //! a transferred state itself may lack the blocks; it is left alone for a while and others are asked. So is a peer that
 //! does not answer in time, but its late answer is still accepted while the blocks are missing. Whether the blocks are
 //! the right ones is not decided here: the ledger checks the chain of hashes ([`crate::execution::ledger::LedgerHandle::fill`]),
