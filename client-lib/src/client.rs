@@ -32,6 +32,7 @@ use crate::driver::{Browse, Command, Driver, Known, OrderCaller, Read, WatchComm
 use crate::error::ClientError;
 use crate::gathering::Gathering;
 use crate::proven_height::LedgerWentBack;
+use crate::range_counts::RangeCounts;
 use crate::renewal::WaitingRenewal;
 use crate::seal_state::SealState;
 use crate::shared_home::SharedHome;
@@ -78,6 +79,7 @@ struct ClientInfo {
     observes: bool,
     /// A permit for each read of a page in flight.
     page_permits: Arc<Semaphore>,
+    range_counts: RangeCounts,
     watch_commands: mpsc::UnboundedSender<WatchCommand>,
     renewals: Gathering<WaitingRenewal>,
     /// Whether an ordered request has failed for a reason of this client's own, and none has succeeded since.
@@ -252,6 +254,7 @@ impl Client {
             renewals: Gathering::new(),
             has_failed: AtomicBool::new(false),
             seals: AssertUnwindSafe(seals),
+            range_counts: RangeCounts::default(),
             page_permits: Arc::new(Semaphore::new(COMMANDS_MAX)),
         };
         tokio::spawn(driver.run(receiver, urgent_receiver));
@@ -855,6 +858,10 @@ impl Client {
         let rows = client.detailed_status(patience).await;
         client.close().await;
         rows
+    }
+
+    pub(crate) fn range_counts(&self) -> &RangeCounts {
+        &self.about.range_counts
     }
 
     /// The consistency of its reads.

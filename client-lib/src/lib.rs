@@ -217,6 +217,7 @@ mod names;
 mod own_fault;
 mod own_replicas;
 mod proven_height;
+mod range_counts;
 mod renewal;
 pub mod script;
 mod seal_state;

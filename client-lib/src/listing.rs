@@ -6,8 +6,8 @@ use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::common::outcome::Refusal;
 use conclave_consensus::execution::kv::Answer;
 use conclave_consensus::execution::kv::call::{
-    Call, CallError, Compare, Entry, Op, OpResult, Range, RangeResult, Response, Revision, Target,
-    Txn, TxnResult,
+    Call, CallError, Compare, Entry, KeyRange, Op, OpResult, Range, RangeResult, Response,
+    Revision, Target, Txn, TxnResult,
 };
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
@@ -16,6 +16,7 @@ use crate::calls::{CallFailure, Called};
 use crate::client::Client;
 use crate::driver::{Command, PageRead};
 use crate::error::ClientError;
+use crate::range_counts::Counted;
 
 /// The maximum number of attempts at a read of the current revision, which starts over if compaction overtakes it.
 const STARTS_MAX: usize = 8;
@@ -155,11 +156,37 @@ impl Client {
         may_hold: MayHold<'_>,
     ) -> Result<(RangeResult, Tip), CallFailure> {
         self.seal_request(range, Instant::now()).await?;
+        let known_count = self.count_from_earlier_page(range).await?;
         let list = || async move {
             let mut held = Held { bytes: 0, may_hold };
-            collect(range, self.pages(PageQuery::first(range)), &mut held).await
+            let query = PageQuery { counts: known_count.is_none(), ..PageQuery::first(range) };
+            collect(range, self.pages(query), &mut held).await
         };
-        if range.revision.is_some() { list().await } else { restarting(list).await }
+        let (mut result, tip, revision) =
+            if range.revision.is_some() { list().await } else { restarting(list).await }?;
+        result.count = known_count.unwrap_or(result.count);
+        self.range_counts().keep(range, revision, &result);
+        Ok((result, tip))
+    }
+
+    /// The number of keys in a range that continues a listing. Only the keys that it skips are counted.
+    async fn count_from_earlier_page(&self, range: &Range) -> Result<Option<u64>, CallFailure> {
+        let Some(Counted { revision, keys, count }) = self.range_counts().take(range) else {
+            return Ok(None);
+        };
+        let skipped = KeyRange { from: keys.from, to: Some(range.keys.from.clone()) };
+        if range.keys.is_empty() {
+            return Ok(None);
+        }
+        // A listing usually goes on right after its last key.
+        if skipped.single().is_some() {
+            return Ok(Some(count.saturating_sub(1)));
+        }
+        let skipped = Range { revision: Some(revision), count_only: true, ..Range::new(skipped) };
+        let mut held = Held { bytes: 0, may_hold: &|_| true };
+        let (skipped, ..) =
+            collect(&skipped, self.pages(PageQuery::first(&skipped)), &mut held).await?;
+        Ok(Some(count.saturating_sub(skipped.count)))
     }
 
     async fn read_txn(
@@ -335,16 +362,17 @@ async fn restarting<T, F: Future<Output = Result<T, CallFailure>>>(
     read().await
 }
 
-/// Reads all pages of a range, and keeps no more entries than its result needs.
+/// Reads all pages of a range, and keeps no more entries than its result needs. Also returns the revision that they show.
 async fn collect(
     range: &Range,
     mut pages: Pages<'_>,
     held: &mut Held<'_>,
-) -> Result<(RangeResult, Tip), CallFailure> {
-    let (mut entries, mut count, mut tip) = (Vec::new(), 0, Tip::default());
+) -> Result<(RangeResult, Tip, Revision), CallFailure> {
+    let (mut entries, mut count, mut tip, mut revision) =
+        (Vec::new(), 0, Tip::default(), Revision(0));
     let earlier_bytes = held.bytes;
     while let Some(paged) = pages.next().await? {
-        (count, tip) = (count + paged.page.count, paged.tip);
+        (count, tip, revision) = (count + paged.page.count, paged.tip, paged.revision);
         held.bytes += paged.page.entries.iter().map(|found| memory(&found.entry)).sum::<usize>();
         entries.extend(paged.page.entries.into_iter().map(|found| found.entry));
         let needed = range.limit.saturating_add(1);
@@ -357,7 +385,7 @@ async fn collect(
             return Err(CallError::TooMuchWork.into());
         }
     }
-    Ok((range.finish(entries, count), tip))
+    Ok((range.finish(entries, count), tip, revision))
 }
 
 fn memory(entry: &Entry) -> usize {

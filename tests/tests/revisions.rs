@@ -107,6 +107,7 @@ fn the_library_reads_one_revision(cluster: &Cluster) {
         assert_eq!(client.barrier().await.expect("a barrier").revision, written);
         unordered_reads_equal_ordered_ones(&client, written).await;
         listings_show_whole_transactions(&client).await;
+        each_page_counts_the_keys_from_its_first_on(&client, written).await;
 
         let past = Range { revision: Some(written), ..Range::new(KeyRange::prefix("b/")) };
         let listed = client.list(&past).await.expect("a past revision");
@@ -150,6 +151,21 @@ async fn unordered_reads_equal_ordered_ones(client: &Client, current: Revision) 
         let ordered = client.call(&call).await.expect("an ordered read");
         assert!(unordered.response == ordered.response, "{call:?}");
         assert_eq!((unordered.revision, unordered.receipt()), (current, None));
+    }
+}
+
+/// Lists `b/1` to `b/4` at their revision. Two more keys were written since, which no page may count.
+async fn each_page_counts_the_keys_from_its_first_on(client: &Client, revision: Revision) {
+    let page = async |from: &str, revision| {
+        let keys = KeyRange { from: from.into(), ..KeyRange::prefix("b/") };
+        let range = Range { revision, limit: 1, keys_only: true, ..Range::new(keys) };
+        let result = client.list(&range).await.expect("a page").result;
+        (result.count, result.more)
+    };
+    assert_eq!(page("b/", None).await, (6, true));
+    // These go on after the last key, repeat it, skip one, begin again, and lie beyond the range.
+    for (from, count) in [("b/", 4), ("b/1\0", 3), ("b/2", 3), ("b/4", 1), ("b/1", 4), ("c", 0)] {
+        assert_eq!(page(from, Some(revision)).await, (count, count > 1), "from {from:?}");
     }
 }
 
