@@ -17,6 +17,8 @@ pub struct StoredMembers {
     directory: PathBuf,
     genesis: Genesis,
     file: MembersFile,
+    /// What the file proved when it was read, if there was one.
+    loaded: Option<EpochChain>,
 }
 
 impl StoredMembers {
@@ -24,23 +26,28 @@ impl StoredMembers {
     /// both are the same file.
     pub fn load(config: &ClientConfig, genesis: &Genesis) -> Result<Self, ConfigError> {
         let [directory, of_key] = config.directories().map(Path::to_owned);
-        let mut file = MembersFile::of_home(&directory, genesis)?;
+        let read = |directory: &Path| {
+            let (file, chain) = MembersFile::of_client(directory, genesis)?.unzip();
+            Ok::<_, ConfigError>((file.unwrap_or_default(), chain))
+        };
+        let (mut file, mut loaded) = read(&directory)?;
         if of_key != directory {
-            let other = MembersFile::of_home(of_key, genesis)?;
+            let (other, chain) = read(&of_key)?;
             if other.links.len() > file.links.len() || file == MembersFile::default() {
-                file = other;
+                (file, loaded) = (other, chain);
             }
         }
-        Ok(Self { directory, genesis: genesis.clone(), file })
+        Ok(Self { directory, genesis: genesis.clone(), file, loaded })
     }
 
     /// The members that the file proves.
-    pub(crate) fn chain(&self) -> Result<EpochChain, ChainError> {
-        self.file.chain(&self.genesis)
+    pub(crate) fn chain(&mut self) -> Result<EpochChain, ChainError> {
+        self.loaded.take().map_or_else(|| self.file.chain(&self.genesis), Ok)
     }
 
     /// Writes these members, unless another process has written later ones.
     pub fn store(&mut self, chain: &EpochChain) {
+        self.loaded = None;
         let mut learners = std::mem::take(&mut self.file.learners);
         learners.retain(|learner| chain.members().key(learner.member.id).is_none());
         self.file = MembersFile::of_chain(chain, learners);

@@ -212,6 +212,36 @@ fn a_members_file_counts_only_if_it_follows_from_the_genesis_and_is_not_older() 
 }
 
 #[test]
+fn a_client_checks_the_signatures_of_each_new_members_file_and_only_once() {
+    let directory = tempfile::tempdir().unwrap();
+    let net = net(directory.path());
+    let (home, mut members) = (&net.clients[0], net.genesis.membership.members.clone());
+    let (path, note) = (home.join("members.json"), home.join("members.verified"));
+    let read = || MembersFile::of_client(home, &net.genesis);
+    assert!(read().unwrap().is_none());
+
+    members[3].key = SecretKey::generate().public();
+    let file = changed_to(&net, members);
+    file.save(&path, net.cluster).unwrap();
+    for _ in 0..2 {
+        let (read, chain) = read().unwrap().unwrap();
+        assert_eq!(read, file);
+        assert_eq!(chain.members(), file.chain(&net.genesis).unwrap().members());
+    }
+
+    let mut forged = file.clone();
+    forged.links[0].certificate.signatures[0].1 = file.links[0].certificate.signatures[1].1;
+    forged.save(&path, net.cluster).unwrap();
+    for _ in 0..2 {
+        assert_refused(&read().unwrap_err(), "does not verify");
+    }
+    let content = conclave_crypto::digest::digest("members-file", &[&fs::read(&path).unwrap()]);
+    fs::write(note, format!("{content}\n")).unwrap();
+    assert_eq!(read().unwrap().unwrap().0, forged, "the signatures were checked again");
+    assert_refused(&MembersFile::load(&path, &net.genesis).unwrap_err(), "does not verify");
+}
+
+#[test]
 fn a_home_keeps_both_keys_until_its_rotation_ends() {
     let directory = tempfile::tempdir().unwrap();
     let net = net(directory.path());

@@ -140,7 +140,7 @@ impl Driver {
         observer: Option<Member>,
     ) -> Result<Self, ClientError> {
         let (inbound_sender, inbound) = mpsc::channel(INBOUND_MAX);
-        let stored = StoredMembers::load(&home.config, &home.genesis)?;
+        let mut stored = StoredMembers::load(&home.config, &home.genesis)?;
         let chain = stored.chain().map_err(|error| {
             ClientError::Invalid(format!("the genesis cannot be used: {error}"))
         })?;

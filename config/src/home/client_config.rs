@@ -125,7 +125,8 @@ impl ClientHome {
         let genesis = genesis::load(&config.genesis)?;
         let cluster = pinned(&path, config.cluster, &config.genesis, &genesis)?;
         if !config.addresses.is_empty() {
-            let members = MembersFile::of_home(&home, &genesis)?;
+            let members = MembersFile::of_client(home.as_ref(), &genesis)?;
+            let members = members.map(|(file, _)| file).unwrap_or_default();
             check_addresses(&path, &config.addresses, &genesis, &members)?;
         }
         let key = open(&config.key)?;

@@ -6,6 +6,7 @@
 //! | `client.join`  | its [join file](crate::genesis::join_file), to be sent to an admin or owner |
 //! | `genesis.toml` | a copy of the genesis                                    |
 //! | `members.json` | the [members](crate::home::members_file), if they have changed |
+//! | `members.verified` | the digest of the members file that this home has verified |
 //! | `client.toml`  | see [`client_config`] |
 //!
 //! The home refers to nothing outside itself, so it can be moved to another machine.

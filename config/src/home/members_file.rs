@@ -9,6 +9,8 @@
 //!
 //! With PBFT the links prove themselves from the genesis, so the file may come from anybody. With Raft they are unsigned.
 //! Nothing proves the learners: they only tell a replica whom to connect to until its own ledger does.
+//!
+//! A client notes the digest of the file that it has verified in `members.verified`, and checks no signature of that content again.
 
 use crate::error::ConfigError;
 use crate::files::replace_file;
@@ -18,12 +20,15 @@ use conclave_consensus::common::membership::{Genesis, Member};
 use conclave_consensus::common::roster::Learner;
 use conclave_consensus::common::types::{Epoch, ReplicaId};
 use conclave_crypto::Digest;
+use conclave_crypto::digest::digest;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::path::Path;
 
 /// The name of the file in a node's or a client's home.
 pub const FILE_NAME: &str = "members.json";
+
+const VERIFIED_NAME: &str = "members.verified";
 
 const FORMAT: u32 = 1;
 
@@ -42,6 +47,20 @@ struct Text {
     cluster: Digest,
     links: Vec<EpochLink>,
     learners: Vec<Learner>,
+}
+
+type Extend = fn(&mut EpochChain, EpochLink) -> Result<bool, ChainError>;
+
+fn follow(
+    genesis: &Genesis,
+    links: Vec<EpochLink>,
+    extend: Extend,
+) -> Result<EpochChain, ChainError> {
+    let mut chain = EpochChain::new(genesis)?;
+    for link in links {
+        extend(&mut chain, link)?;
+    }
+    Ok(chain)
 }
 
 impl MembersFile {
@@ -66,12 +85,46 @@ impl MembersFile {
     /// When it cannot be read, is not a members file of this cluster, or has a change that is not proven.
     pub fn load(path: impl AsRef<Path>, genesis: &Genesis) -> Result<Self, ConfigError> {
         let path = path.as_ref();
+        let text = document::read(path)?;
+        Self::parse(path, &text, genesis, EpochChain::extend).map(|(file, _)| file)
+    }
+
+    /// Reads the file of a client's home, if it has one, with the chain that it proves. Only the first call for one content checks
+    /// its signatures, provided that the home can be written.
+    ///
+    /// # Errors
+    /// As [`load`](Self::load).
+    pub fn of_client(
+        home: &Path,
+        genesis: &Genesis,
+    ) -> Result<Option<(Self, EpochChain)>, ConfigError> {
+        let (path, note) = (home.join(FILE_NAME), home.join(VERIFIED_NAME));
+        if !path.exists() {
+            return Ok(None);
+        }
+        let text = document::read(&path)?;
+        let content = format!("{}\n", digest("members-file", &[text.as_bytes()]));
+        if std::fs::read(&note).is_ok_and(|it| it == content.as_bytes()) {
+            return Self::parse(&path, &text, genesis, EpochChain::extend_unchecked).map(Some);
+        }
+        let verified = Self::parse(&path, &text, genesis, EpochChain::extend)?;
+        // Without the note, the next start only takes longer.
+        let _ = replace_file(&note, &content);
+        Ok(Some(verified))
+    }
+
+    fn parse(
+        path: &Path,
+        text: &str,
+        genesis: &Genesis,
+        extend: Extend,
+    ) -> Result<(Self, EpochChain), ConfigError> {
         let invalid = |problem: String| ConfigError::Invalid {
             path: path.to_path_buf(),
             line: None,
             message: format!("{problem}; a member makes one with `conclave members --save FILE`"),
         };
-        let text: Text = serde_json::from_str(&document::read(path)?)
+        let text: Text = serde_json::from_str(text)
             .map_err(|error| invalid(format!("this is not a members file ({error})")))?;
         if text.format != FORMAT {
             let format = text.format;
@@ -85,12 +138,11 @@ impl MembersFile {
                 text.cluster
             )));
         }
-        let file = Self { links: text.links, learners: text.learners };
-        let chain = file.chain(genesis).map_err(|error| {
+        let chain = follow(genesis, text.links, extend).map_err(|error| {
             invalid(format!("these members do not follow from the genesis ({error})"))
         })?;
         // A chain skips a link that is out of order without checking it, so only the links that it kept are proven.
-        Ok(Self::of_chain(&chain, file.learners))
+        Ok((Self::of_chain(&chain, text.learners), chain))
     }
 
     /// Follows the links from the genesis.
@@ -98,11 +150,7 @@ impl MembersFile {
     /// # Errors
     /// When a link does not follow from those before it. That cannot happen after [`load`](Self::load).
     pub fn chain(&self, genesis: &Genesis) -> Result<EpochChain, ChainError> {
-        let mut chain = EpochChain::new(genesis)?;
-        for link in &self.links {
-            chain.extend(link.clone())?;
-        }
-        Ok(chain)
+        follow(genesis, self.links.clone(), EpochChain::extend)
     }
 
     /// The newest voters, in id order.

@@ -111,13 +111,26 @@ impl MemberKeys {
     /// # Errors
     /// If a key is unusable, there are no members, or they are not in id order.
     pub fn new(members: Vec<Member>, faults: Faults) -> Result<Self, ChainError> {
+        Self::reusing(&BTreeMap::new(), members, faults)
+    }
+
+    /// As [`Self::new`], but decompresses only the keys that are not among these.
+    fn reusing(
+        known: &BTreeMap<ReplicaId, VerifyingKey>,
+        members: Vec<Member>,
+        faults: Faults,
+    ) -> Result<Self, ChainError> {
         if members.is_empty() || members.windows(2).any(|pair| pair[0].id >= pair[1].id) {
             return Err(ChainError::Members);
         }
         let mut keys = BTreeMap::new();
         for member in &members {
-            let key =
-                VerifyingKey::try_from(&member.key).map_err(|_| ChainError::Key(member.id))?;
+            let key = match known.get(&member.id).filter(|it| it.public() == member.key) {
+                Some(key) => *key,
+                None => {
+                    VerifyingKey::try_from(&member.key).map_err(|_| ChainError::Key(member.id))?
+                }
+            };
             keys.insert(member.id, key);
         }
         let digest = members_digest(&members);
@@ -348,6 +361,24 @@ impl EpochChain {
     /// # Errors
     /// [`ChainError`] when the end does not follow from what is known. The chain is unchanged then.
     pub fn extend(&mut self, link: EpochLink) -> Result<bool, ChainError> {
+        self.extend_if(link, |chain, link| {
+            chain.signers(&link.header)?.certified_by(&link.certificate).map(drop)
+        })
+    }
+
+    /// As [`Self::extend`], but checks no signature. The caller must know that it has accepted this very link before.
+    ///
+    /// # Errors
+    /// As [`Self::extend`].
+    pub fn extend_unchecked(&mut self, link: EpochLink) -> Result<bool, ChainError> {
+        self.extend_if(link, |_, _| Ok(()))
+    }
+
+    fn extend_if(
+        &mut self,
+        link: EpochLink,
+        is_certified: impl FnOnce(&Self, &EpochLink) -> Result<(), ChainError>,
+    ) -> Result<bool, ChainError> {
         let EpochLink { header, certificate, members } = &link;
         if header.epoch < self.newest {
             return Ok(false);
@@ -368,12 +399,12 @@ impl EpochChain {
         if digest != header.membership && !mistake!("members-of-a-link-unchecked") {
             return Err(ChainError::Next(header.epoch));
         }
-        self.signers(header)?.certified_by(certificate)?;
+        is_certified(self, &link)?;
         if stay {
             self.newest = header.next_epoch;
             return Ok(false);
         }
-        let next = MemberKeys::new(members.clone(), known.faults)?;
+        let next = MemberKeys::reusing(&known.keys, members.clone(), known.faults)?;
         let own = OwnVoters::among(members, &self.own_replicas);
         let next = Arc::new(MemberKeys { digest, own, ..next });
         self.newest = header.next_epoch;
