@@ -4,6 +4,7 @@ mod disk;
 mod endpoints;
 mod governance;
 mod labels;
+mod ordered;
 mod peers;
 mod pruning;
 mod steps;
@@ -30,6 +31,7 @@ use std::time::Duration;
 pub use disk::DiskMetrics;
 pub use endpoints::EndpointMetrics;
 use governance::GovernanceMetrics;
+use ordered::OrderedBytes;
 pub use peers::PeerMetrics;
 use pruning::PruningMetrics;
 use steps::StepMetrics;
@@ -116,6 +118,7 @@ pub struct Metrics {
     pub(crate) governance: GovernanceMetrics,
     /// The ledger's floor and the replica's own snapshot.
     pub(crate) pruning: PruningMetrics,
+    pub(crate) ordered: OrderedBytes,
     /// This replica's messages and proposals.
     pub(crate) steps: StepMetrics,
     /// The size of a quorum.
@@ -196,6 +199,7 @@ impl Default for Metrics {
             disk: DiskMetrics::default(),
             governance: GovernanceMetrics::default(),
             pruning: PruningMetrics::default(),
+            ordered: OrderedBytes::default(),
             steps: StepMetrics::default(),
             quorum: Gauge::default(),
             differs: Gauge::default(),
@@ -241,6 +245,7 @@ impl Default for Metrics {
         metrics.disk.register(conclave);
         metrics.governance.register(conclave);
         metrics.pruning.register(conclave);
+        metrics.ordered.register(conclave);
         metrics.steps.register(conclave);
         metrics.register_process(&mut registry);
         metrics.start_at_zero();

@@ -44,6 +44,10 @@ fn alerts_and_dashboard_use_only_metrics_that_replicas_export() {
     assert!(of("conclave_request_outcomes_total{outcome=\"executed\"}") >= 1.0);
     assert!(of("conclave_disk_free_bytes") > 0.0 && of("conclave_data_bytes") > 0.0);
     assert_eq!(of("conclave_ledger_differs"), 0.0);
+    cluster.conclave(1, &["put", "large", &"x".repeat(100_000)]).succeeds();
+    cluster.wait_settled(cluster.height());
+    let ordered = |name| of(&format!("conclave_ordered_bytes_total{{organization=\"{name}\"}}"));
+    assert!(ordered("acme") < 50_000.0 && (100_000.0..150_000.0).contains(&ordered("globex")));
     let refused = "conclave_connections_refused_total{endpoint=\"clients\",reason=\"unknown_key\"}";
     assert_eq!(of(refused), 0.0);
     cluster.nodes[3].kill();

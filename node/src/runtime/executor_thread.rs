@@ -324,6 +324,7 @@ impl<M: Send + 'static> ExecutorThread<M> {
         let results = &executed.results;
         let refused = results.iter().filter(|result| Outcome::is_refusal(&result.outcome)).count();
         self.shared.metrics.answered(results.len() as u64, refused as u64);
+        self.shared.metrics.ordered.count(&executed.batch, self.ledger.executor().registry());
         self.shared.slots.count_writes(results.iter().map(|result| result.outcome.as_slice()));
         for (client, offence) in self.ingress.executed(executed) {
             self.shared.abuse_budget.spend(&client, offence);
