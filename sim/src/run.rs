@@ -60,8 +60,8 @@ fn colluding(
     trace: Option<Box<dyn Write>>,
 ) -> Outcome {
     simulated(true, options.mistake, || match options.protocol {
-        Protocol::Tendermint => collusion::play::<Tendermint>(seed, colluders, trace),
-        _ => collusion::play::<Pbft>(seed, colluders, trace),
+        Protocol::Tendermint => collusion::play::<Tendermint>(seed, colluders, trace, panicked),
+        _ => collusion::play::<Pbft>(seed, colluders, trace, panicked),
     })
 }
 

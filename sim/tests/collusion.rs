@@ -3,6 +3,7 @@
 use conclave_config::Protocol;
 use conclave_sim::hunt::{Hunt, Until, hunt};
 use conclave_sim::plan::Options;
+use conclave_sim::run;
 
 const HALTS: &str = "an independent replica halts at another ledger";
 const FETCHES_BLOCKS: &str = "an independent replica fetches blocks in place of a state";
@@ -37,4 +38,20 @@ fn three_colluders_deceive_neither_an_independent_replica_nor_its_clients() {
 #[test]
 fn among_f_liars_independent_replicas_never_halt_and_catch_up_by_blocks() {
     holds(&Options { independent: true, ..Options::default() }, 60, &[FETCHES_BLOCKS]);
+}
+
+#[test]
+fn the_trace_of_a_collusion_has_both_branches_and_survives_a_panic() {
+    let traced = |mistake| {
+        let (reader, writer) = std::io::pipe().unwrap();
+        let text = std::thread::spawn(|| std::io::read_to_string(reader).unwrap());
+        let options = Options { colluders: Some(2), mistake, ..Options::default() };
+        (run::traced(18, &options, Some(Box::new(writer))), text.join().unwrap())
+    };
+    let (_, text) = traced(None);
+    assert!(text.contains(" r3 -> ") && text.contains(" copy: r0 -> "));
+    let (outcome, text) = traced(Some("commit-quorum-too-small"));
+    let violation = outcome.violation.unwrap();
+    assert_eq!((violation.property, violation.at), ("nothing panics", outcome.time));
+    assert!(outcome.time > 0 && text.contains(" -> "));
 }

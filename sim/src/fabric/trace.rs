@@ -3,21 +3,31 @@
 //! Everything that a run does is folded into 128 bits: each event with its time, each frame with its bytes. Two runs of
 //! one seed have the same hash or something in the product or the simulator is not a function of the seed.
 
+use std::cell::RefCell;
 use std::fmt;
 use std::io::{BufWriter, Write};
+use std::rc::Rc;
+
+type Lines = Rc<RefCell<BufWriter<Box<dyn Write>>>>;
 
 /// The running hash, and the writer for the text, if there is one.
 #[derive(Default)]
 pub struct Trace {
     state: [u64; 2],
     events: u64,
-    lines: Option<BufWriter<Box<dyn Write>>>,
+    lines: Option<Lines>,
+    label: &'static str,
 }
 
 impl Trace {
     /// From now on each fact is also written here, a line each.
     pub fn write_to(&mut self, writer: Box<dyn Write>) {
-        self.lines = Some(BufWriter::new(writer));
+        self.lines = Some(Rc::new(RefCell::new(BufWriter::new(writer))));
+    }
+
+    /// A trace with a hash of its own, whose lines go to the same writer and begin with this label.
+    pub(crate) fn fork(&self, label: &'static str) -> Self {
+        Self { lines: self.lines.clone(), label, ..Self::default() }
     }
 
     /// Whether facts are written as text.
@@ -48,17 +58,23 @@ impl Trace {
 
     /// Writes a line, if there is a writer. Times in microseconds.
     pub fn line(&mut self, now: u64, text: fmt::Arguments<'_>) {
-        if let Some(lines) = &mut self.lines {
+        if let Some(lines) = &self.lines {
             // A trace that cannot be written is no reason to end a run.
-            let _ = writeln!(lines, "{:>6}.{:03} {text}", now / 1000, now % 1000);
+            let _ = writeln!(
+                lines.borrow_mut(),
+                "{:>6}.{:03} {}{text}",
+                now / 1000,
+                now % 1000,
+                self.label
+            );
         }
     }
 
     /// Flushes the lines written so far.
     pub fn flush(&mut self) {
-        if let Some(lines) = &mut self.lines {
+        if let Some(lines) = &self.lines {
             // An error is ignored, as in `line`.
-            let _ = lines.flush();
+            let _ = lines.borrow_mut().flush();
         }
     }
 

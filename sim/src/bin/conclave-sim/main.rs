@@ -301,8 +301,11 @@ fn byzantine(text: &str) -> Result<Protocol, String> {
 }
 
 fn mistake(text: &str) -> Result<&'static Mistake, String> {
-    let names = || mistakes::all().map(|it| it.name).collect::<Vec<_>>().join(", ");
-    mistakes::named(text).ok_or_else(|| format!("not a mistake; there are {}", names()))
+    let names = || mistakes::all().map(|it| it.name);
+    mistakes::named(text).ok_or_else(|| match conclave_config::nearest(text, names()) {
+        Some(name) => format!("not a mistake; did you mean {name}?"),
+        None => "not a mistake; sim/seeds.txt lists them".to_owned(),
+    })
 }
 
 fn cores() -> usize {
@@ -526,7 +529,7 @@ fn run_one(seed: u64, setting: &Setting, trace: Option<PathBuf>) -> ExitCode {
         RunKind::Colluders(count) => print_line!("seed {seed}: {count} of 4 replicas collude"),
         RunKind::Requests => {
             print_line!(
-                "seed {seed}: one ledger executes drawn requests; times in the trace are heights"
+                "seed {seed}: one ledger executes drawn requests; each block counts as a millisecond"
             )
         }
     }

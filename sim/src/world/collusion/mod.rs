@@ -22,6 +22,7 @@ pub use guarantee::{CLIENTS, EVIDENCE, LEDGER, RECEIPTS};
 
 use self::network::{Branch, Network};
 use super::Outcome;
+use crate::check::Violation;
 use crate::engine::Simulated;
 use crate::keys;
 use crate::random::Random;
@@ -33,20 +34,29 @@ use conclave_consensus::common::message::{Batch, Request, RequestBody, SignedReq
 use conclave_consensus::common::types::{ReplicaId, View};
 use conclave_consensus::common::wire;
 use std::io::Write;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 /// The independent replica. The colluders have the lowest ids.
 const VICTIM: u16 = 3;
 
-/// Runs a seed with so many colluders, and writes what happens.
+/// Runs a seed with so many colluders, and writes what happens. `panicked` describes a panic at a given time.
 pub(crate) fn play<E: Simulated>(
     seed: u64,
     colluders: u16,
     trace: Option<Box<dyn Write>>,
+    panicked: fn(u64) -> Violation,
 ) -> Outcome {
     let mut random = Random::new(seed);
     let genesis = genesis(E::PROTOCOL, &mut random);
     let mut network = Network::<E>::new(genesis, colluders, random.fork(), trace);
+    let ran = catch_unwind(AssertUnwindSafe(|| collude(&mut network, colluders, random)));
+    let panic = ran.is_err().then(|| panicked(network.now));
+    let outcome = network.outcome();
+    Outcome { violation: panic.or(outcome.violation), ..outcome }
+}
+
+fn collude<E: Simulated>(network: &mut Network<E>, colluders: u16, mut random: Random) {
     let ms = |random: &mut Random, least, most| random.between(least, most) * 1000;
 
     let is_away = random.chance(150);
@@ -62,7 +72,7 @@ pub(crate) fn play<E: Simulated>(
     for _ in 0..random.between(2, 5) {
         network.scatter_clients();
         network.run_for(ms(&mut random, 100, 400));
-        if let Some(frame) = forges.then(|| forged_block(&network)).flatten() {
+        if let Some(frame) = forges.then(|| forged_block(network)).flatten() {
             network.send_to_victim(&frame);
         }
     }
@@ -70,7 +80,6 @@ pub(crate) fn play<E: Simulated>(
     let loser = if colluders == 2 && random.chance(400) { Branch::Second } else { Branch::First };
     network.reunite(loser);
     network.run_for(3_500_000);
-    network.outcome()
 }
 
 fn genesis(protocol: Protocol, random: &mut Random) -> Genesis {

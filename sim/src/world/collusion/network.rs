@@ -5,6 +5,7 @@ use super::client::{self, Client, Trust};
 use super::guarantee::Guarantee;
 use crate::check::{Checks, Roles};
 use crate::engine::{Simulated, translation};
+use crate::fabric::trace::Trace;
 use crate::fabric::{Event, Fabric};
 use crate::keys;
 use crate::node::{Ended, Fate, Node, Speed};
@@ -52,8 +53,8 @@ pub(super) struct Network<E: Simulated> {
     ignored: Vec<u16>,
     guarantee: Guarantee,
     random: Random,
-    now: u64,
-    trace: Option<Box<dyn Write>>,
+    pub(super) now: u64,
+    trace: Trace,
 }
 
 impl<E: Simulated> Network<E> {
@@ -61,14 +62,17 @@ impl<E: Simulated> Network<E> {
         genesis: Genesis,
         colluders: u16,
         mut random: Random,
-        trace: Option<Box<dyn Write>>,
+        writer: Option<Box<dyn Write>>,
     ) -> Self {
         let genesis = Arc::new(genesis);
         let clients = (0..client::COUNT)
             .map(|index| (Client::new(&genesis, index, random.fork()), [0, 1, 2, 3]));
         let (clients, guarantee) =
             (clients.collect(), Guarantee::new(Arc::clone(&genesis), colluders));
-        let processes = Vec::new();
+        let (processes, mut trace) = (Vec::new(), Trace::default());
+        if let Some(writer) = writer {
+            trace.write_to(writer);
+        }
         let mut network = Self {
             genesis,
             colluders,
@@ -215,7 +219,8 @@ impl<E: Simulated> Network<E> {
         // The usual checks assume at most f liars, so no process reports to them.
         let roles = Roles::new(Arc::clone(&self.genesis), (0..4).collect(), client::COUNT);
         let (genesis, clients) = (Arc::clone(&self.genesis), usize::from(client::COUNT));
-        let fabric = Fabric::new(genesis, clients, self.random.fork(), Checks::none(roles));
+        let mut fabric = Fabric::new(genesis, clients, self.random.fork(), Checks::none(roles));
+        fabric.trace = self.trace.fork(if branch == Branch::Second { "copy: " } else { "" });
         let speed = Speed { sync: (100, 1_000), wake: 50, ledger: (100, 1_000), checkpoint: 0 };
         let mut node = Node::new(id, speed, TICK);
         let consent = Consent {
@@ -364,9 +369,6 @@ impl<E: Simulated> Network<E> {
     }
 
     fn line(&mut self, text: std::fmt::Arguments<'_>) {
-        if let Some(trace) = &mut self.trace {
-            // If the trace cannot be written, its missing lines show that.
-            let _ = writeln!(trace, "{:>10} {text}", self.now);
-        }
+        self.trace.line(self.now, text);
     }
 }
