@@ -12,7 +12,7 @@ use common::cluster::PbftCluster;
 use common::fixture::replica_key;
 use conclave_consensus::agreement::engine::Engine;
 use conclave_consensus::agreement::pbft::certificate::{
-    CommitCertificate, keys_of, verify_checkpoint,
+    CommitCertificate, keys_of, verify_checkpoint, verify_prepared_certificate,
 };
 use conclave_consensus::agreement::pbft::message::{
     Decided, Message, PrePrepare, Sealed, ViewChange,
@@ -63,6 +63,12 @@ fn a_certificate_needs_a_quorum_of_distinct_members_of_its_epoch() {
     };
     assert!(proves(1, batch.digest()));
     assert!(!proves(2, batch.digest()) && !proves(1, cluster), "of another block");
+    let prepares = |signers: &[u16], sequence, batch| {
+        let bytes = wire::encode(&prepared(signers));
+        verify_prepared_certificate(&cluster, &members, &bytes, Sequence(sequence), &batch).is_ok()
+    };
+    assert!(prepares(&[0, 1, 2], 1, batch.digest()) && !prepares(&[0, 1], 1, batch.digest()));
+    assert!(!prepares(&[0, 1, 2], 2, batch.digest()) && !prepares(&[0, 1, 2], 1, cluster));
 }
 
 #[test]

@@ -7,6 +7,7 @@
     reason = "a test stops at surprises"
 )]
 
+mod adoption;
 mod changing;
 mod consenting;
 mod elections;

@@ -584,3 +584,20 @@ fn the_ledger_waits_for_its_checkpoints() {
     }
     assert!(lone.last() <= 4 * 32 + 64, "{} entries", lone.last());
 }
+
+/// A peer whose memory or disk is damaged must not make a leader commit what no majority holds.
+#[test]
+fn a_leader_counts_no_entry_that_it_has_not_sent() {
+    let mut lone = Lone::new(3);
+    let term = lone.lead();
+    let heard = lone.hear(1, appended(term, lone.last() + 1));
+    assert!(matches!(&heard[..], [only] if only.contains("more than it was sent")), "{heard:?}");
+}
+
+#[test]
+fn no_entry_of_an_earlier_term_follows_a_decided_one() {
+    let mut lone = Lone::with_log(3, 3, &[3, 3], 2);
+    let heard = lone.hear(1, append(3, at(0, 0), &[1, 1, 1], 0));
+    assert!(matches!(&heard[..], [only] if only.contains("replaces decided entries")), "{heard:?}");
+    assert_eq!(lone.terms(), [3, 3]);
+}

@@ -5,8 +5,10 @@ use crate::common::fixture::replica_key;
 use conclave_consensus::agreement::byzantine::message::{Decided, Shared, Vote};
 use conclave_consensus::agreement::engine::{DecodeContext, Engine, Reject};
 use conclave_consensus::agreement::statements::certificate::{CommitCertificate, Statement};
-use conclave_consensus::agreement::tendermint::message::{Message, OwnVotes, PRECOMMIT, PREVOTE};
-use conclave_consensus::agreement::tendermint::{Progress, Tendermint};
+use conclave_consensus::agreement::tendermint::message::{
+    Message, OwnVotes, PRECOMMIT, PREVOTE, Polka,
+};
+use conclave_consensus::agreement::tendermint::{Progress, Tendermint, verify_polka};
 use conclave_consensus::common::message::Batch;
 use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, Timestamp, View};
 use conclave_consensus::common::wire;
@@ -97,4 +99,21 @@ fn a_replica_that_never_proposes_drops_forwarded_requests() {
     let context = Context { me: ReplicaId(9), ..context() };
     let forward = Message::Forward { delivered: Sequence(0), requests: Vec::new() };
     assert_eq!(refusal(&context, &forward), Some(Reject::Known));
+}
+
+#[test]
+fn a_stored_polka_needs_a_quorums_prevotes_for_its_height_and_batch() {
+    let (context, statement) = (context(), statement(5, 2));
+    let proves = |signers: &[u16], kind, height, batch| {
+        let signed = |by: &u16| (ReplicaId(*by), vote(&context, *by, kind, statement).signature);
+        let polka =
+            wire::encode(&Polka { statement, prevotes: signers.iter().map(signed).collect() });
+        verify_polka(&context.cluster, &context.membership, &polka, Sequence(height), &batch)
+            .is_ok()
+    };
+    let (quorum, batch) = ([0, 1, 2], statement.digest);
+    assert!(proves(&quorum, PREVOTE, 5, batch));
+    assert!(!proves(&[0, 1], PREVOTE, 5, batch) && !proves(&[0, 1, 1], PREVOTE, 5, batch));
+    assert!(!proves(&quorum, PRECOMMIT, 5, batch));
+    assert!(!proves(&quorum, PREVOTE, 6, batch) && !proves(&quorum, PREVOTE, 5, Digest::ZERO));
 }

@@ -2,7 +2,7 @@
 
 use super::{Cause, Draft, Keyring};
 use crate::execution::executor::fixture::key;
-use crate::execution::governance::extended::Operation;
+use crate::execution::governance::extended::{Denial, Operation};
 use crate::execution::governance::seals::{GENERATIONS_MAX, Generation, Recipient, Seal, Seals};
 use conclave_crypto::digest::{Digest, digest};
 use conclave_crypto::encryption_key::EncryptionKey;
@@ -93,4 +93,15 @@ fn the_last_generations_are_kept_for_removals() {
         assert!(draft.remove("1") && draft.remove("2"));
         add(draft, 3);
     }));
+}
+
+#[test]
+fn no_generation_follows_the_last() {
+    let mut last = extend(Vec::new(), 1, 0).remove(0);
+    let mut form_of = |number| {
+        (last.number, last.secrets) = (number, vec![Digest::ZERO; number as usize]);
+        last.check_form()
+    };
+    assert_ne!(form_of(GENERATIONS_MAX), Err(Denial::TooManyGenerations));
+    assert_eq!(form_of(GENERATIONS_MAX + 1), Err(Denial::TooManyGenerations));
 }

@@ -40,20 +40,25 @@ fn applications_are_capped() {
     assert_eq!(denial, Denial::TooManyApplications);
 }
 
+impl Consortium {
+    /// The first owner seals a prefix for its own organization.
+    pub(super) fn seal(&mut self, prefix: &str) -> Outcome {
+        let (id, owner, name) = (self.genesis.cluster(), key(OWNER), organization(0));
+        let own_key = EncryptionKey::of_owner(&owner, &id, 1).unwrap();
+        let recipient =
+            Signed::sign(Recipient::new(name.clone(), 1, &own_key, owner.public()), &owner, &id);
+        let mut draft = Draft::first(id, prefix, &name, Vec::new());
+        draft.add(recipient, &Seals::default(), |_, _| true).unwrap();
+        let signed =
+            Signed::sign(draft.generation(owner.public(), &mut || [0; 32]).unwrap(), &owner, &id);
+        self.submit(OWNER, extended::Operation::AddGeneration(Box::new(signed)).encode())
+    }
+}
+
 #[test]
 fn the_seals_of_an_organization_are_capped() {
     let mut cluster = newest();
-    let (id, owner, name) = (cluster.genesis.cluster(), key(OWNER), organization(0));
-    let own_key = EncryptionKey::of_owner(&owner, &id, 1).unwrap();
-    let recipient =
-        Signed::sign(Recipient::new(name.clone(), 1, &own_key, owner.public()), &owner, &id);
-    let mut seal = |index| {
-        let mut draft = Draft::first(id, &format!("{index}/"), &name, Vec::new());
-        draft.add(recipient.clone(), &Seals::default(), |_, _| true).unwrap();
-        let signed =
-            Signed::sign(draft.generation(owner.public(), &mut || [0; 32]).unwrap(), &owner, &id);
-        cluster.submit(OWNER, extended::Operation::AddGeneration(Box::new(signed)).encode())
-    };
+    let mut seal = |index| cluster.seal(&format!("{index}/"));
     let [done, denied] =
         [extended::Reply::Done, extended::Reply::Denied(extended::Denial::TooManySeals)]
             .map(|it| Outcome::Executed(it.encode()));

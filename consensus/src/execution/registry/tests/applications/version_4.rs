@@ -92,6 +92,17 @@ fn a_longest_call_makes_its_organization_wait_five_blocks_even_across_a_restart(
 }
 
 #[test]
+fn no_module_emits_events_under_a_sealed_prefix() {
+    let mut cluster = Consortium::fourth();
+    assert_eq!(cluster.seal(EVENTS), Outcome::Executed(extended::Reply::Done.encode()));
+    let deployed = cluster.deploy_emitting(1);
+    assert!(
+        matches!(&deployed, Err(Failure::Refused(why)) if why.contains("sealed")),
+        "{deployed:?}"
+    );
+}
+
+#[test]
 fn nothing_but_the_module_writes_under_the_prefix_of_its_events() {
     let mut cluster = Consortium::fourth();
     let planted = format!("{EVENTS}00000000000000000002");
