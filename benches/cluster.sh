@@ -6,12 +6,14 @@ scratch=$(mktemp -d)
 trap 'stop; rm -rf "$scratch"' EXIT
 cd "$scratch" || exit
 export CONCLAVE_HOME=net/client0
+# A loopback address that nothing else uses.
+HOST=127.251.$(($$ / 250 % 256)).$(($$ % 250 + 1))
 
-# Replaces the cluster with an empty one, on a loopback address that nothing else uses.
+# Replaces the cluster with an empty one.
 found() {
     stop
     rm -rf net
-    conclave-node testnet --out net --hosts "127.251.$(($$ / 250 % 256)).$(($$ % 250 + 1))" >/dev/null 2>&1
+    conclave-node testnet --out net --hosts "$HOST" >/dev/null 2>&1
 }
 
 start() {
