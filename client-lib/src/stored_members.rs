@@ -6,7 +6,7 @@
 use conclave_config::ConfigError;
 use conclave_config::home::client_config::ClientConfig;
 use conclave_config::home::members_file::MembersFile;
-use conclave_consensus::common::epoch_chain::{ChainError, EpochChain};
+use conclave_consensus::common::epoch_chain::EpochChain;
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::roster::{Learner, Stage};
 use std::path::{Path, PathBuf};
@@ -17,37 +17,37 @@ pub struct StoredMembers {
     directory: PathBuf,
     genesis: Genesis,
     file: MembersFile,
-    /// What the file proved when it was read, if there was one.
-    loaded: Option<EpochChain>,
 }
 
 impl StoredMembers {
     /// Reads and verifies the file beside the key and the one beside the session file, and takes the newer one. Usually
     /// both are the same file.
     pub fn load(config: &ClientConfig, genesis: &Genesis) -> Result<Self, ConfigError> {
+        Self::load_with_chain(config, genesis).map(|(stored, _)| stored)
+    }
+
+    /// As [`Self::load`], and also returns the chain that the file proves, unless the home has no file.
+    pub(crate) fn load_with_chain(
+        config: &ClientConfig,
+        genesis: &Genesis,
+    ) -> Result<(Self, Option<EpochChain>), ConfigError> {
         let [directory, of_key] = config.directories().map(Path::to_owned);
         let read = |directory: &Path| {
             let (file, chain) = MembersFile::of_client(directory, genesis)?.unzip();
             Ok::<_, ConfigError>((file.unwrap_or_default(), chain))
         };
-        let (mut file, mut loaded) = read(&directory)?;
+        let (mut file, mut chain) = read(&directory)?;
         if of_key != directory {
-            let (other, chain) = read(&of_key)?;
+            let (other, other_chain) = read(&of_key)?;
             if other.links.len() > file.links.len() || file == MembersFile::default() {
-                (file, loaded) = (other, chain);
+                (file, chain) = (other, other_chain);
             }
         }
-        Ok(Self { directory, genesis: genesis.clone(), file, loaded })
-    }
-
-    /// The members that the file proves.
-    pub(crate) fn chain(&mut self) -> Result<EpochChain, ChainError> {
-        self.loaded.take().map_or_else(|| self.file.chain(&self.genesis), Ok)
+        Ok((Self { directory, genesis: genesis.clone(), file }, chain))
     }
 
     /// Writes these members, unless another process has written later ones.
     pub fn store(&mut self, chain: &EpochChain) {
-        self.loaded = None;
         let mut learners = std::mem::take(&mut self.file.learners);
         learners.retain(|learner| chain.members().key(learner.member.id).is_none());
         self.file = MembersFile::of_chain(chain, learners);

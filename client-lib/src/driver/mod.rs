@@ -21,7 +21,7 @@ use conclave_consensus::clients::client::client_core::{ClientCore, CoreConfig, E
 use conclave_consensus::clients::client::client_session::{ClientConfig, ClientSession};
 use conclave_consensus::clients::frames::feed_wire::HEARTBEAT_MS;
 use conclave_consensus::common::bundle::BUNDLE_MAX;
-use conclave_consensus::common::epoch_chain::MemberKeys;
+use conclave_consensus::common::epoch_chain::{EpochChain, MemberKeys};
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::membership::Member;
 use conclave_consensus::common::quorum::Faults;
@@ -140,8 +140,8 @@ impl Driver {
         observer: Option<Member>,
     ) -> Result<Self, ClientError> {
         let (inbound_sender, inbound) = mpsc::channel(INBOUND_MAX);
-        let mut stored = StoredMembers::load(&home.config, &home.genesis)?;
-        let chain = stored.chain().map_err(|error| {
+        let (stored, chain) = StoredMembers::load_with_chain(&home.config, &home.genesis)?;
+        let chain = chain.map_or_else(|| EpochChain::new(&home.genesis), Ok).map_err(|error| {
             ClientError::Invalid(format!("the genesis cannot be used: {error}"))
         })?;
         let own = own_replicas::load(&home.config, &home.genesis)?;
