@@ -854,9 +854,16 @@ impl Client {
         learner: Member,
         patience: Duration,
     ) -> Result<Vec<DetailedStatus>, ClientError> {
-        let client = self.of_observer(learner)?;
-        let rows = client.detailed_status(patience).await;
-        client.close().await;
+        self.of_observer(learner)?.into_status(patience).await
+    }
+
+    /// Asks for the status once, and closes the connections.
+    pub(crate) async fn into_status(
+        self,
+        patience: Duration,
+    ) -> Result<Vec<DetailedStatus>, ClientError> {
+        let rows = self.detailed_status(patience).await;
+        self.close().await;
         rows
     }
 

@@ -226,8 +226,7 @@ impl Client {
         patience: Duration,
     ) -> Result<Introduction, String> {
         let client = self.of_observer(newcomer).map_err(|error| error.to_string())?;
-        let rows = client.detailed_status(patience).await;
-        client.close().await;
+        let rows = client.into_status(patience).await;
         let row = rows.ok().and_then(|rows| rows.into_iter().next()).ok_or("no reply in time")?;
         match (row.replica.status, row.details.and_then(|it| it.home)) {
             (Ok(_), Some(home)) => Ok(Introduction::new(home.owner, None)),
