@@ -2,11 +2,13 @@
 
 use crate::common::cluster::PbftCluster;
 use crate::common::fixture::{client_key, limits, request};
+use conclave_consensus::agreement::byzantine::PastEpoch;
 use conclave_consensus::agreement::engine::{Engine, Input, Reject};
 use conclave_consensus::agreement::pbft::Pbft;
 use conclave_consensus::agreement::pbft::message::Message;
+use conclave_consensus::common::membership::Membership;
 use conclave_consensus::common::message::{Batch, Request, RequestBody, SignedRequest};
-use conclave_consensus::common::types::{ReplicaId, RequestNumber, SessionId};
+use conclave_consensus::common::types::{Epoch, ReplicaId, RequestNumber, Sequence, SessionId};
 use std::sync::Arc;
 
 fn running() -> PbftCluster {
@@ -85,4 +87,20 @@ fn a_replica_halts_at_two_decisions_for_one_slot() {
         hand_in(&mut cluster, (0, 3), decided);
     }
     assert!(cluster.node(3).halted.as_ref().is_some_and(|it| it.contains("two batches decided")));
+}
+
+#[test]
+fn a_batch_that_an_epoch_decided_above_its_end_is_refused() {
+    let cluster = running();
+    let mut context = cluster.engine(1).decode_context();
+    let (membership, keys) = (Arc::clone(&context.membership), Arc::clone(&context.progress.keys));
+    context.membership = Arc::new(Membership { epoch: Epoch(1), ..Membership::clone(&membership) });
+    context.progress.epoch = Epoch(1);
+    context.progress.earlier = Arc::new(vec![PastEpoch { membership, keys, end: Sequence(5) }]);
+    let decided = |sequence| {
+        let message = cluster.forge().decided(&[0, 1, 2], 0, sequence, &cluster.batch(0, 1));
+        Pbft::decode(&context, ReplicaId(0), &Pbft::encode(&message)).err()
+    };
+    assert_eq!(decided(5), None);
+    assert_eq!(decided(6), Some(Reject::Protocol("decided above its epoch's end")));
 }

@@ -152,3 +152,12 @@ fn a_follower_that_gets_neither_the_newest_state_nor_blocks_asks_for_any_state()
     lines.retain(|line| line.starts_with("wants"));
     assert_eq!(lines, ["wants the state of 1"]);
 }
+
+#[test]
+fn a_follower_halts_at_a_state_without_its_term() {
+    let mut lone = Lone::new(3);
+    lone.hear(1, agreed(3, 32));
+    let Input::Installed { certificate, next, .. } = lone.put_state(&state()) else { panic!() };
+    let said = lone.input(Input::Installed { certificate, next, proof: Vec::new() });
+    assert!(matches!(&said[..], [only] if only.starts_with("halts: the state")), "{said:?}");
+}

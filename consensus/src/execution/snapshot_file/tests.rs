@@ -4,7 +4,7 @@ use super::format::{self, RECORD_BYTES_MAX, Records};
 use super::*;
 use crate::agreement::engine::Committed;
 use crate::common::membership::Genesis;
-use crate::common::message::{Batch, CheckpointCertificate, EpochEnd};
+use crate::common::message::{Batch, BlockHeader, CheckpointCertificate, EpochEnd};
 use crate::common::types::{Epoch, ReplicaId, Sequence, Timestamp};
 use crate::common::wire;
 use crate::execution::executor::Executor;
@@ -85,14 +85,18 @@ fn check(file: &[u8], genesis: &Genesis) -> Result<Summary, SnapshotError> {
 
 /// Why the fixture's snapshot of height 28 is refused after this change to its records.
 fn refusal(forge: impl FnOnce(&mut Vec<Vec<u8>>)) -> String {
-    let file = Replica::at(&genesis(), 28).save();
+    refusal_in(&genesis(), forge)
+}
+
+fn refusal_in(genesis: &Genesis, forge: impl FnOnce(&mut Vec<Vec<u8>>)) -> String {
+    let file = Replica::at(genesis, 28).save();
     let mut input = Records::open(&file[..]).unwrap();
     let mut records: Vec<_> =
         std::iter::from_fn(|| input.next(RECORD_BYTES_MAX).ok().map(Vec::from)).collect();
     forge(&mut records);
     let mut file = format::beginning();
     records.iter().for_each(|record| format::put(&mut file, &[record]));
-    check(&file, &genesis()).unwrap_err().to_string()
+    check(&file, genesis).unwrap_err().to_string()
 }
 
 /// Changes the value in a record, and gives it the right checksum.
@@ -227,6 +231,20 @@ fn the_state_must_be_signed_by_a_quorum_that_the_genesis_proves() {
     assert!(end(|it| it.next.first += 1).contains("other members"));
     assert!(end(|it| it.header.epoch = Epoch(1)).contains("out of order"));
     assert!(refusal(|records| drop(records.remove(1))).contains("out of order"));
+}
+
+#[test]
+fn the_block_of_the_state_must_fit_the_ends_of_epochs_and_the_stored_block() {
+    let header = |change: fn(&mut BlockHeader)| {
+        refusal(|records| edit(&mut records[0], |it: &mut TransferTarget| change(&mut it.header)))
+    };
+    assert!(header(|it| it.height = Sequence(ENDS[1])).contains("before the start of its epoch"));
+    let as_end = |it: &mut BlockHeader| (it.epoch, it.next_epoch) = (Epoch(1), Epoch(2));
+    assert!(header(as_end).contains("last end of an epoch is not its block"));
+    let unsigned = refusal_in(&unsigned_genesis(), |records| {
+        edit(&mut records[0], |it: &mut TransferTarget| it.header.timestamp = Timestamp(1))
+    });
+    assert!(unsigned.contains("not the one of its state"), "{unsigned}");
 }
 
 #[test]
