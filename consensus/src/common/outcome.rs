@@ -27,6 +27,9 @@ pub enum Outcome {
 }
 
 impl Outcome {
+    /// The first bytes of an encoded [`Self::Opened`]: the number of the variant.
+    const OPENED: [u8; 4] = 1u32.to_le_bytes();
+
     /// The first bytes of an encoded refusal: the number of the variant.
     const REFUSED: [u8; 4] = 3u32.to_le_bytes();
 
@@ -45,6 +48,11 @@ impl Outcome {
     #[must_use]
     pub fn is_refusal(encoded: &[u8]) -> bool {
         encoded.starts_with(&Self::REFUSED)
+    }
+
+    /// The session, if this is the encoding of [`Self::Opened`]. Copies no other outcome.
+    pub(crate) fn opened_session(encoded: &[u8]) -> Option<SessionId> {
+        super::wire::decode(encoded.strip_prefix(&Self::OPENED)?, encoded.len()).ok()
     }
 }
 

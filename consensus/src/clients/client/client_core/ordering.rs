@@ -77,6 +77,9 @@ impl<C: Callers> ClientCore<C> {
     }
 
     pub(super) fn submit_waiting(&mut self, now_ms: u64) {
+        if self.waiting.len() > 0 {
+            self.drop_session_if(ClientSession::is_near_eviction);
+        }
         for queue in Queue::ALL {
             while self.submit_first(queue, now_ms) {}
         }
@@ -135,7 +138,7 @@ impl<C: Callers> ClientCore<C> {
         }
     }
 
-    /// Drops a session that takes no more requests, once the calls in flight in it have ended.
+    /// Drops a session that should take no more requests, once the calls in flight in it have ended.
     fn drop_session_if(&mut self, is_useless: impl FnOnce(&ClientSession) -> bool) {
         if let Some(session) = self.session.take_if(|it| self.sent.is_empty() && is_useless(it)) {
             self.state.session = session.session();

@@ -7,9 +7,12 @@ use crate::clients::client::client_session::tests::{Cluster, executed, node_stat
 use crate::clients::frames::client_wire::{ClientFrame, NodeFrame};
 use crate::common::epoch_chain::EpochChain;
 use crate::common::membership::Limits;
-use crate::common::message::SignedRequest;
+use crate::common::message::{RequestBody, SignedRequest};
 use crate::common::outcome::Outcome;
+use crate::common::types::SessionId;
 use crate::common::wire::{self, FRAME_BYTES_MAX};
+use crate::execution::sessions::OPEN_MAX;
+use conclave_crypto::digest::Digest;
 use conclave_crypto::versions::WireProtocol;
 
 const SMALL: usize = 1_000;
@@ -123,6 +126,12 @@ impl Scene {
         self.answer_with(requests, &executed(1));
     }
 
+    /// Lets these replicas report that another process of the key has opened this session.
+    fn other_process_opens(&mut self, session: usize, replicas: &[u16]) {
+        let block = self.cluster.block(&[(Digest::ZERO, opened(session as u64))]);
+        replicas.iter().for_each(|id| self.receive(*id, &self.cluster.frame(&block, *id)));
+    }
+
     /// The requests that went to the primary.
     fn take_sent(&mut self) -> Vec<SignedRequest> {
         self.sent.drain(..).filter(|(to, _)| *to == 0).map(|(_, request)| request).collect()
@@ -215,4 +224,35 @@ fn a_request_is_not_resent_over_a_connection_that_has_not_acknowledged_it() {
     scene.unacknowledged = None;
     scene.wait(60_000);
     assert_eq!(scene.sent.len(), 4, "the replicas may have discarded it");
+}
+
+#[test]
+fn a_session_that_others_are_about_to_evict_is_replaced_before_the_next_write() {
+    let mut scene = Scene::new();
+    scene.other_process_opens(1 + OPEN_MAX / 2, &[1, 2]);
+    assert!(!scene.core.wants_session(), "an idle client spends no block");
+    scene.call([7], SMALL, 60_000);
+    assert!(scene.take_sent().is_empty() && scene.core.wants_session());
+    scene.core.open_session(None, None, [2; 16], 0);
+    scene.go_on();
+    let opening = scene.take_sent().remove(0);
+    let close = Some(SessionId(1));
+    let body = RequestBody::OpenSession { opened: 1, close, nonce: [2; 16] };
+    assert_eq!(opening.request().body, body);
+    scene.answer_with(&[opening], &opened(40));
+    let sent = scene.take_sent();
+    assert_eq!((callers(&sent), sent[0].key().session), (vec![7], SessionId(40)));
+}
+
+#[test]
+fn a_session_stays_while_it_is_used_and_whatever_one_replica_reports() {
+    let mut scene = Scene::new();
+    for round in 1..5 {
+        scene.other_process_opens(round * (OPEN_MAX / 2 - 1), &[1, 2]);
+        scene.other_process_opens(1_000_000, &[3]);
+        scene.call([7], SMALL, 60_000);
+        let sent = scene.take_sent();
+        assert_eq!(sent[0].key().session, SessionId(1));
+        scene.answer(&sent);
+    }
 }

@@ -27,6 +27,7 @@ const BUSY_BACKOFF_MS: u64 = 20;
 impl ClientSession {
     pub(super) fn on_replies(&mut self, from: ReplicaId, replies: BlockReplies, now_ms: u64) {
         let BlockReplies { header, replica, attestation, results } = replies;
+        self.count_openings(from, &results);
         // Late answers are common: once f+1 replicas have proven a result, the others' answers are not needed.
         if !results.iter().any(|entry| self.by_digest.contains_key(&entry.request)) {
             return;
@@ -148,6 +149,7 @@ impl ClientSession {
             let took_ms = now_ms.saturating_sub(pending.sent_ms);
             self.window(size).measure(bytes, took_ms, pending.was_resent, now_ms);
             self.leave_window(number, size, now_ms);
+            self.openings.used();
             self.busy_rounds = 0;
             self.outstanding -= 1;
             self.outstanding_bytes -= bytes;

@@ -25,6 +25,7 @@ mod answers;
 mod bundling;
 mod epochs;
 mod event;
+mod eviction;
 mod handover;
 mod listening;
 mod primary_guess;
@@ -56,6 +57,7 @@ use crate::common::size::Size;
 use crate::common::types::{Epoch, ReplicaId, SessionId};
 use conclave_crypto::SigningError;
 use conclave_crypto::digest::Digest;
+use eviction::Openings;
 use listening::AnswerSelection;
 use primary_guess::PrimaryGuess;
 use std::collections::{BTreeMap, VecDeque};
@@ -135,6 +137,7 @@ pub struct ClientSession {
     inheriting: Option<Handover>,
     /// How the session was opened, if it can be handed on.
     opening: Option<Handover>,
+    openings: Openings,
     /// The number up to which all requests are answered.
     acknowledged: u64,
     /// The requests above `acknowledged`, in order.
@@ -212,6 +215,7 @@ impl ClientSession {
             phase: Phase::Failed,
             inheriting: None,
             opening: None,
+            openings: Openings::default(),
             acknowledged: 0,
             slots: VecDeque::new(),
             gathered: Vec::new(),

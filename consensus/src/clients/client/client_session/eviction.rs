@@ -1,0 +1,59 @@
+//! Notices that the ledger will soon close an idle session to make room for newer ones of the same key.
+//!
+//! A closed session has forgotten what it executed, so a write that it refuses has an unknown outcome. The session must
+//! therefore be given up before the write is sent. Replicas send the replies to an OpenSession to every connection of that
+//! key, and sessions are numbered in the order of their opening. So a process can count the sessions that others open.
+//! The count needs no proof, because giving up a session costs only the block that opens the next one.
+
+use super::ClientSession;
+use crate::common::message::ResultEntry;
+use crate::common::outcome::Outcome;
+use crate::common::types::{ReplicaId, SessionId};
+use crate::common::version::ClusterVersion;
+use crate::execution::sessions::open_max;
+use std::collections::BTreeMap;
+
+/// The sessions that the processes of this key have opened.
+#[derive(Default)]
+pub(super) struct Openings {
+    /// The newest one that each member has reported.
+    reported: BTreeMap<ReplicaId, SessionId>,
+    /// The newest one that f+1 members have reached.
+    newest: SessionId,
+    /// The value of `newest` when this session last completed a request.
+    at_last_use: SessionId,
+}
+
+impl Openings {
+    /// Notes that this session has completed a request, so that all others have been idle for longer.
+    pub(super) fn used(&mut self) {
+        self.at_last_use = self.newest;
+    }
+}
+
+impl ClientSession {
+    /// Whether half as many sessions as a key may have were opened since this one was last used. The other half leaves
+    /// a request that is sent before then the time to be ordered.
+    pub(crate) fn is_near_eviction(&self) -> bool {
+        let Openings { newest, at_last_use, .. } = self.openings;
+        let version = self.epochs.settings().map_or(ClusterVersion::FIRST, |it| it.version);
+        self.session().is_some_and(|own| {
+            newest.0.saturating_sub(at_last_use.max(own).0) >= open_max(version) as u64 / 2
+        })
+    }
+
+    /// Counts the sessions that these results of a replica open, whichever process asked for them.
+    pub(super) fn count_openings(&mut self, from: ReplicaId, results: &[ResultEntry]) {
+        let opened = results.iter().filter_map(|entry| Outcome::opened_session(&entry.result));
+        let Some(opened) = opened.max() else { return };
+        let members = self.epochs.chain().members();
+        let Openings { reported, newest, .. } = &mut self.openings;
+        reported.entry(from).and_modify(|it| *it = opened.max(*it)).or_insert(opened);
+        reported.retain(|id, _| members.key(*id).is_some());
+        let mut sessions = Vec::from_iter(reported.values().copied());
+        sessions.sort_unstable();
+        if let Some(reached) = sessions.iter().nth_back(members.sizes().f_plus_one() - 1) {
+            *newest = *reached.max(newest);
+        }
+    }
+}
