@@ -260,13 +260,13 @@ impl From<&EpochEnd> for EpochLink {
 
 /// The members of each epoch, as far as they are proven.
 ///
-/// Memory: one entry per change of members, and only a quorum can change the members.
+/// Memory: one entry per change of members, and only a quorum can change the members. Clones share these entries.
 #[derive(Clone, Debug)]
 pub struct EpochChain {
     cluster: Digest,
     /// The first epoch of each set of members, in order. The first entry holds the members of genesis, from epoch 0 on.
-    spans: Vec<(Epoch, Arc<MemberKeys>)>,
-    links: Vec<EpochLink>,
+    spans: Arc<Vec<(Epoch, Arc<MemberKeys>)>>,
+    links: Arc<Vec<EpochLink>>,
     newest: Epoch,
     own_replicas: Vec<PublicKey>,
 }
@@ -295,7 +295,8 @@ impl EpochChain {
 
     /// Starts at the members of epoch 0 that have these keys.
     pub(crate) fn of_keys(cluster: Digest, keys: Arc<MemberKeys>) -> Self {
-        let (spans, links, own_replicas) = (vec![(Epoch(0), keys)], Vec::new(), Vec::new());
+        let (spans, links, own_replicas) =
+            (Arc::new(vec![(Epoch(0), keys)]), Arc::default(), Vec::new());
         Self { cluster, spans, links, newest: Epoch(0), own_replicas }
     }
 
@@ -303,7 +304,10 @@ impl EpochChain {
     /// from the [members](MemberKeys::own) that it counts.
     #[must_use]
     pub fn with_own_replicas(mut self, keys: Vec<PublicKey>) -> Self {
-        for (_, members) in &mut self.spans {
+        if keys == self.own_replicas {
+            return self;
+        }
+        for (_, members) in Arc::make_mut(&mut self.spans) {
             let own = OwnVoters::among(members.members(), &keys);
             Arc::make_mut(members).own = own;
         }
@@ -408,8 +412,8 @@ impl EpochChain {
         let own = OwnVoters::among(members, &self.own_replicas);
         let next = Arc::new(MemberKeys { digest, own, ..next });
         self.newest = header.next_epoch;
-        self.spans.push((header.next_epoch, next));
-        self.links.push(link);
+        Arc::make_mut(&mut self.spans).push((header.next_epoch, next));
+        Arc::make_mut(&mut self.links).push(link);
         Ok(true)
     }
 }

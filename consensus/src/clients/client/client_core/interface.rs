@@ -73,7 +73,7 @@ pub struct Order {
 pub struct Proven {
     /// The request with its outcome.
     pub completion: Completion,
-    /// The changes, as a receipt needs them.
+    /// The changes, as a receipt needs them; none if the client wants no receipts.
     pub links: Vec<EpochLink>,
 }
 

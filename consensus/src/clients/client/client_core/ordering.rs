@@ -265,7 +265,9 @@ impl<C: Callers> ClientCore<C> {
         } else if let Some(refusal) = forgotten {
             self.fail(caller, Failure::SessionClosed(refusal.clone()));
         } else {
-            let links = self.chain().links_before(header.epoch).to_vec();
+            let links =
+                if self.config.receipts { self.chain().links_before(header.epoch) } else { &[] }
+                    .to_vec();
             let proven = Box::new(Proven { completion, links });
             self.effects.push_back(Effect::Ordered(caller, Ok(proven)));
         }
