@@ -24,10 +24,11 @@ const MODULE_TRANSFER: Duration = Duration::from_secs(8);
 static STEPS: [Step; 14] = [
     Step::new("restarts its replica", replicas::restart, NEW_LEADER),
     Step::new("kills its replica", replicas::kill, NEW_LEADER),
-    Step::new("loses its disk", replicas::lose_disk, NEW_LEADER),
+    Step::new("loses its disk", replicas::lose_disk, NEW_LEADER).when(replicas::may_lose_ledger),
     Step::new("and another member lose their disks", replicas::lose_two_disks, NEW_LEADER)
         .when(|world, _| world.faults.replicas_may_lie()),
-    Step::new("restores a snapshot", replicas::restore_snapshot, NEW_LEADER),
+    Step::new("restores a snapshot", replicas::restore_snapshot, NEW_LEADER)
+        .when(replicas::may_lose_ledger),
     Step::new("rotates its replica's key", members::rotate_key, NEW_LEADER)
         .when(|world, index| !world.members[index].has_rotated),
     Step::new("has a member admitted", members::admit, NEW_LEADER)

@@ -30,7 +30,6 @@ pub(super) fn kill(world: &mut World, index: usize) {
 
 /// Loses the whole home, and makes it again from the backup of its key. A Raft replica has to be replaced instead.
 pub(super) fn lose_disk(world: &mut World, index: usize) {
-    wait_for_another_archive(world, &[index]);
     members::publish(world, index);
     if !world.faults.replicas_may_lie() {
         world.members[index].node.kill();
@@ -43,17 +42,25 @@ pub(super) fn lose_disk(world: &mut World, index: usize) {
     });
 }
 
-/// Loses two homes at once, so that no quorum is left to order a Rejoin.
+/// Loses two homes at once, so that no quorum is left to order a Rejoin. The last ledger with all old blocks survives its journal.
 pub(super) fn lose_two_disks(world: &mut World, index: usize) {
     let count = world.members.len();
     let losers = [index, (index + world.random.random_range(1..count)) % count];
-    wait_for_another_archive(world, &losers);
+    let (keeper, survivors_restart) = (last_archive(world, &losers), world.random.random());
     members::publish(world, index);
     Arc::clone(&world.timeline).outage(EVERYBODY, || {
         losers.iter().for_each(|loser| world.members[*loser].node.kill());
-        for loser in losers {
-            remake_home(&world.members[loser]);
-            world.members[loser].node.start();
+        for (at, member) in world.members.iter_mut().enumerate() {
+            if keeper == Some(at) {
+                member.server.run("mv replica/data/journal $(mktemp -dp . --suffix=.lost)");
+            } else if losers.contains(&at) {
+                remake_home(member);
+            } else if survivors_restart {
+                member.node.kill();
+            } else {
+                continue;
+            }
+            member.node.start();
         }
         let [one, other] = losers.map(|loser| world.members[loser].id);
         let command =
@@ -79,7 +86,6 @@ fn remake_home(member: &Member) {
 
 /// Replaces the ledger by a snapshot of any replica. An independent replica trusts only its own.
 pub(super) fn restore_snapshot(world: &mut World, index: usize) {
-    wait_for_another_archive(world, &[index]);
     let any = world.random.random_range(0..world.members.len());
     let source = if world.members[index].role == Role::Independent { index } else { any };
     world.members[source].server.run(
@@ -95,16 +101,17 @@ pub(super) fn restore_snapshot(world: &mut World, index: usize) {
     });
 }
 
-/// Ledgers are lost far more often here than in life, and the last copy of the old blocks must not be among them.
-fn wait_for_another_archive(world: &World, losers: &[usize]) {
-    let founders = world.members[..NEWCOMER].iter().enumerate();
-    let others =
-        founders.filter(|(other, member)| !losers.contains(other) && member.role != Role::Pruning);
-    wait::until_within(world.ledger_deadline(), "another founder to have all old blocks", || {
-        others
-            .clone()
-            .map(|(_, member)| member.has_blocks_up_to(1))
-            .reduce(Result::or)
-            .expect("three founders do not prune")
-    });
+/// Whether the old blocks are left if this member's ledger goes. No repair could bring back their last copy.
+pub(super) fn may_lose_ledger(world: &World, index: usize) -> bool {
+    last_archive(world, &[index]).is_none()
+}
+
+/// One of these members that has all old blocks, if no other founder keeps them.
+fn last_archive(world: &World, losers: &[usize]) -> Option<usize> {
+    let is_archive = |at: &usize| {
+        let member = &world.members[*at];
+        member.role != Role::Pruning && member.has_blocks_up_to(1).is_ok()
+    };
+    let archives = Vec::from_iter((0..NEWCOMER).filter(is_archive));
+    archives.first().copied().filter(|_| archives.iter().all(|at| losers.contains(at)))
 }
