@@ -25,7 +25,7 @@ use crate::world::backups::Backups;
 use conclave_consensus::clients::receipt::Receipt;
 use conclave_consensus::common::in_flight::Transmission;
 use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::common::types::Timestamp;
+use conclave_consensus::common::types::{Sequence, Timestamp};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::versions::{Version, WireProtocol};
 use std::cmp::Ordering;
@@ -345,6 +345,8 @@ pub struct Fabric {
     pub views_left: u64,
     /// With Tendermint, the highest height whose round 0 a start found reserved.
     pub reserved: u64,
+    /// The highest sequence that a replica has decided, with its proof.
+    pub(crate) decided: (Sequence, Vec<u8>),
     /// Boundaries between effects that were passed.
     pub boundaries: u64,
     /// The number of boundaries after which the power of all replicas fails.
@@ -388,6 +390,7 @@ impl Fabric {
             frames: 0,
             views_left: 0,
             reserved: 0,
+            decided: Default::default(),
             boundaries: 0,
             blackout_at: None,
             power_went: false,

@@ -1,13 +1,15 @@
-//! The mistakes in echoing the survivors after too many lost journals.
+//! The mistakes in echoing the survivors, or adopting their log, after too many lost journals.
 
 use super::{FAULTS, Mistake, Shape, mistake};
 use crate::check::echoes;
 use crate::plan::short::Length;
+use crate::world::adoption::KEPT;
 use crate::world::lost_journals::{OLD_DISKS, REJOIN};
 use conclave_config::Protocol;
 
 const PBFT: Shape = Shape { lost_journals: true, length: Length::Short, ..FAULTS };
 const TENDERMINT: Shape = Shape { protocol: Protocol::Tendermint, ..PBFT };
+const RAFT: Shape = Shape { protocol: Protocol::Raft, ..PBFT };
 const BOTH: &[Shape] = &[PBFT, TENDERMINT];
 
 const ECHOES: &[&str] = &[echoes::NAME];
@@ -57,5 +59,17 @@ pub(super) const ALL: &[Mistake] = &[
         "a lost disk that returns follows its replica's Rejoin, and votes",
         &[OLD_DISKS],
         BOTH,
+    ),
+    mistake(
+        "raft-adoption-ignores-ledger",
+        "a ledger is set aside although it has blocks that the adopted log lacks",
+        &[KEPT],
+        &[RAFT],
+    ),
+    mistake(
+        "raft-shorter-log-adopted",
+        "any log of the newest term is adopted",
+        &[KEPT],
+        &[Shape { replicas: Some(5), ..RAFT }],
     ),
 ];

@@ -9,8 +9,8 @@ mod bundles;
 mod collusion;
 mod coordination;
 mod disputes;
-mod echoes;
 mod headers;
+mod lost_journals;
 mod members;
 mod modules;
 mod proofs;
@@ -250,7 +250,7 @@ pub fn all() -> impl Iterator<Item = &'static Mistake> {
         .chain(authority::ALL)
         .chain(collusion::ALL)
         .chain(relatives::ALL)
-        .chain(echoes::ALL)
+        .chain(lost_journals::ALL)
         .chain(regressions::ALL)
         .chain(rights::ALL)
 }

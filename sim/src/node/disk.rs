@@ -42,8 +42,12 @@ impl JournalDisk {
     /// The journal that `conclave-node init` makes.
     #[must_use]
     pub fn initial(protocol: Protocol) -> Self {
-        let records = protocol.initial_records().into_iter();
-        let records = records.map(|record| (record.key, record.bytes)).collect();
+        Self::of(&protocol.initial_records())
+    }
+
+    /// A new journal with these records.
+    pub(crate) fn of(records: &[Record]) -> Self {
+        let records = records.iter().map(|record| (record.key, record.bytes.clone())).collect();
         Self { records, number: 0, lost: false }
     }
 
@@ -199,6 +203,13 @@ impl LedgerDisk {
         let last = self.memory.last(Table::Blocks, None).ok().flatten();
         let height = last.and_then(|(key, _)| key.get(..8)?.try_into().ok());
         Sequence(height.map_or(0, u64::from_be_bytes))
+    }
+
+    /// The height of the highest block, and the proof that it was decided.
+    pub(crate) fn last_proof(&self) -> (Sequence, Vec<u8>) {
+        let height = self.height();
+        let proof = self.memory.get(Table::Commits, &height.0.to_be_bytes()).ok().flatten();
+        (height, proof.unwrap_or_default())
     }
 
     /// Sets whether the disk is full.

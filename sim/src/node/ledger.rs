@@ -92,6 +92,9 @@ impl<E: Simulated> Node<E> {
         let (replica, flipped) = (self.id, self.flipped);
         if let LedgerTask::Commit(committed) = &task {
             fabric.saw(&Fact::Decided { replica, committed });
+            if committed.sequence > fabric.decided.0 {
+                fabric.decided = (committed.sequence, committed.proof.clone());
+            }
         } else if let LedgerTask::Stable(certificate) = &task {
             fabric.saw(&Fact::Stable { replica, certificate });
         } else if let LedgerTask::Checkpointed(done, _) = &task {

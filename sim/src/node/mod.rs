@@ -28,7 +28,7 @@ use crate::node::links::PeerLinks;
 use crate::node::order::{Counted, Shared};
 use crate::node::transfer::transfer_of;
 use conclave_consensus::agreement::engine::{
-    DecodeContext, Effect, EngineStatus, Input, JournalKey,
+    DecodeContext, Effect, EngineStatus, Input, JournalKey, Record,
 };
 use conclave_consensus::agreement::evidence::Accusation;
 use conclave_consensus::agreement::pbft::Pbft;
@@ -429,6 +429,12 @@ impl<E: Simulated> Node<E> {
             self.ledger = Arc::new(LedgerDisk::new(Arc::clone(&self.durable)));
         }
         self.lost = Some(Loss::Known);
+    }
+
+    /// Takes a journal with these records in place of a lost one, and sets the ledger aside. The process has to be down.
+    pub(crate) fn adopt(&mut self, records: &[Record]) {
+        self.lose_ledger();
+        (self.journal, self.lost) = (JournalDisk::of(records), None);
     }
 
     /// Loses the ledger. The process has to be down.

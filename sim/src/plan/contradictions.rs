@@ -21,9 +21,6 @@ impl Options {
         if is_raft && (self.independent || self.colluders.is_some()) {
             return Some("no replica of raft is independent".to_owned());
         }
-        if is_raft && self.lost_journals {
-            return Some("no replica of raft rejoins after --lost-journals".to_owned());
-        }
         if self.unequal.is_some_and(|it| !it.occurs_with(protocol)) {
             return Some(format!("this situation of --unequal does not occur with {protocol}"));
         }

@@ -37,6 +37,11 @@ pub(super) fn story(seed: u64) -> Option<(StoryEntry, Random)> {
     random.chance(ELECTIONS_PERMILLE).then(|| (OF_RAFT[0], random.fork()))
 }
 
+/// Whether this fault makes a disk return other data than were written to it last.
+pub(super) fn is_a_lie(fault: &Fault) -> bool {
+    matches!(fault, Fault::FlipBit { .. } | Fault::Copy { .. } | Fault::Restore { .. })
+}
+
 /// Changes the limits and faults so that a protocol that tolerates no lies has to stand them.
 pub(super) fn adapt(
     seed: u64,
@@ -50,10 +55,7 @@ pub(super) fn adapt(
     if faults.is_empty() {
         return;
     }
-    // A disk that returns other data than were written to it last is a lie.
-    faults.retain(|(_, fault)| {
-        !matches!(fault, Fault::FlipBit { .. } | Fault::Copy { .. } | Fault::Restore { .. })
-    });
+    faults.retain(|(_, fault)| !is_a_lie(fault));
     let stops: Vec<u64> = faults
         .iter()
         .filter(|(_, fault)| matches!(fault, Fault::Stop { .. }))

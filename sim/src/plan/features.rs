@@ -75,8 +75,7 @@ impl Feature {
     /// Whether this protocol has it.
     #[must_use]
     pub fn occurs_with(self, protocol: Protocol) -> bool {
-        protocol != Protocol::Raft
-            || !matches!(self, Attack | Splicer | Independence | Haste | LostJournals)
+        protocol != Protocol::Raft || !matches!(self, Attack | Splicer | Independence | Haste)
     }
 }
 

@@ -1,7 +1,7 @@
 //! The part of a plan in which more journals are lost at once than replicas may fail.
 
 use super::faults::FaultPicker;
-use super::{Plan, rare};
+use super::{Plan, crashes, rare};
 use crate::random::Random;
 
 /// For how long the faults of a run go on beyond its usual end, so that they meet the echoes. Microseconds.
@@ -31,9 +31,12 @@ pub(super) fn add(plan: &mut Plan) {
             let id = random.below(n.into()) as u16;
             faults.push((random.below(PROLONGED), rare::interruption(id, &mut random)));
         }
+        faults.retain(|(_, fault)| plan.protocol.rejoins() || !crashes::is_a_lie(fault));
         plan.faults.extend(faults.into_iter().map(|(after, fault)| (plan.heal_at + after, fault)));
         plan.heal_at += PROLONGED;
     }
     let (again, disks_return) = (random.chance(500), random.chance(500));
+    // A replica of Raft that has forgotten its votes cannot be told from one that is behind.
+    let disks_return = disks_return && plan.protocol.rejoins();
     plan.lost_journals = Some(LossPlan { at, random, again, disks_return });
 }

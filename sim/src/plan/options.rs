@@ -192,10 +192,10 @@ impl Options {
     pub(super) fn story_of(&self, seed: u64) -> Option<(StoryEntry, Random)> {
         match self.story {
             StoryChoice::Story(name) => story::of(seed, Some(name)),
-            StoryChoice::Nothing | StoryChoice::Rare if self.protocol == Protocol::Raft => {
-                crashes::story(seed).filter(|_| !self.calm)
-            }
             StoryChoice::Nothing | StoryChoice::Rare if self.calm || self.lost_journals => None,
+            StoryChoice::Nothing | StoryChoice::Rare if self.protocol == Protocol::Raft => {
+                crashes::story(seed)
+            }
             StoryChoice::Nothing | StoryChoice::Rare if self.protocol.rotates() => {
                 rounds::story(seed)
             }

@@ -1,4 +1,5 @@
-//! More journals are lost at once than replicas may fail, and operators order their replicas to echo the survivors.
+//! More journals are lost at once than replicas may fail, and operators order their replicas to echo the survivors. With Raft
+//! they [adopt](super::adoption) a survivor's log instead.
 //!
 //! Every property has to hold across the loss. A lying survivor may block the rejoin, and may hide a block for which no correct
 //! survivor has voted. So with liars the loss waits until there is no such block, and the run may end without a rejoin.
@@ -71,7 +72,7 @@ enum Stage {
     },
     /// A quorum has had its journals since this time.
     Over(u64),
-    /// The run has ended at one of the limits of echoing.
+    /// The run has ended at one of the limits of echoing or adoption.
     Abandoned,
 }
 
@@ -118,24 +119,32 @@ impl<E: Simulated> World<E> {
                 Stage::Aiming(self.choose_victims(&aftermath, &mut random)),
                 now + random.below(AIMING),
             ),
+            Stage::Aiming(victims) if victims.is_empty() => (Stage::Over(0), u64::MAX),
             Stage::Aiming(victims) if self.is_moment_to_lose(&victims, now >= due) => {
-                (self.lose(victims, &mut aftermath, &mut random), now + TURN)
+                self.lose(&victims, &mut aftermath, &mut random);
+                let stage = if E::PROTOCOL.rejoins() {
+                    self.begin_rejoining(victims, &mut random)
+                } else if self.adopt(&victims) {
+                    Stage::Over(now)
+                } else {
+                    self.abandon()
+                };
+                (stage, now + TURN)
             }
             Stage::Aiming(_) if now >= due + 10 * AIMING => {
                 let has_lost = matches!(aftermath, Aftermath::Begun(_));
                 (Stage::Over(if has_lost { now } else { 0 }), u64::MAX)
             }
             Stage::Aiming(_) => (stage, due),
-            Stage::Lost { absent, count } => {
-                match (self.operate(absent, count, &mut random), &mut aftermath) {
-                    (Stage::Over(_), Aftermath::Planned(disks)) => {
-                        aftermath = Aftermath::Begun(disks.take().unwrap_or_default());
-                        (Stage::Before, now + random.below(AIMING))
-                    }
-                    (stage, _) => (stage, now + TURN),
-                }
-            }
+            Stage::Lost { absent, count } => (self.operate(absent, count, &mut random), now + TURN),
             Stage::Over(_) | Stage::Abandoned => (stage, u64::MAX),
+        };
+        let (stage, due) = match (stage, &mut aftermath) {
+            (Stage::Over(1..), Aftermath::Planned(disks)) => {
+                aftermath = Aftermath::Begun(disks.take().unwrap_or_default());
+                (Stage::Before, now + random.below(AIMING))
+            }
+            (stage, _) => (stage, due),
         };
         self.lost_journals = Some(LostJournals { stage, due, random, aftermath });
     }
@@ -148,12 +157,18 @@ impl<E: Simulated> World<E> {
         let returns = |id| matches!(aftermath, Aftermath::Begun(disks) if disks.contains_key(id));
         voters.sort_by_cached_key(|node| (!node.is_faulty(), !returns(&node.id), random.draw()));
         let mut victims = Vec::from_iter(voters.iter().map(|node| node.id));
-        let most = if self.changing.is_some() { n - quorum + 1 } else { quorum - 1 };
-        let count = random.between((n - quorum + 1) as u64, most as u64) as usize;
+        let fewest = n - quorum + 1;
+        let most = match (E::PROTOCOL.rejoins(), &self.changing) {
+            (true, Some(_)) => fewest,
+            (true, None) => quorum - 1,
+            (false, _) => n - 1,
+        };
+        let count = random.between(fewest.min(most) as u64, most as u64) as usize;
         let survivors = victims.split_off(count.min(victims.len()));
         if self.healed_at.is_none()
             && self.fabric.checks.roles().traitors.is_empty()
-            && random.chance(700)
+            // A run ends if its adoption loses blocks.
+            && random.chance(if E::PROTOCOL.rejoins() { 700 } else { 300 })
         {
             let side = survivors.into_iter().take(n - quorum).map(Into::into).collect();
             self.strike(Fault::Partition { side, one_way: false });
@@ -170,24 +185,19 @@ impl<E: Simulated> World<E> {
         let is_known = |commit: &Statement| {
             survivors.iter().any(|it| it.commits.contains(commit) || it.vouched >= commit.sequence)
         };
-        (is_late || height(&victims) > height(&survivors))
+        (is_late || (height(&victims) > height(&survivors) && E::PROTOCOL.rejoins()))
             && (self.fabric.checks.roles().traitors.is_empty()
                 || victims.iter().flat_map(|it| &it.commits).all(is_known))
     }
 
-    fn lose(
-        &mut self,
-        mut victims: Vec<u16>,
-        aftermath: &mut Aftermath,
-        random: &mut Random,
-    ) -> Stage {
+    fn lose(&mut self, victims: &[u16], aftermath: &mut Aftermath, random: &mut Random) {
         let now = self.fabric.now;
         reached!("too many journals are lost");
         if let Aftermath::Begun(_) = aftermath {
             reached!("journals are lost a second time");
         }
         self.fabric.trace.line(now, format_args!("the journals of {victims:?} are lost"));
-        for &id in &victims {
+        for &id in victims {
             self.crash(id);
             if let Aftermath::Begun(disks) = aftermath
                 && let Some(old) = disks.remove(&id)
@@ -224,7 +234,10 @@ impl<E: Simulated> World<E> {
             self.strike(Fault::Blackout { down: 20_000 });
         }
         self.strike(Fault::Mend);
-        let (count, (n, quorum)) = ((victims.len(), now), self.voters_and_quorum());
+    }
+
+    fn begin_rejoining(&self, mut victims: Vec<u16>, random: &mut Random) -> Stage {
+        let (count, (n, quorum)) = ((victims.len(), self.fabric.now), self.voters_and_quorum());
         victims.truncate(if random.chance(500) { n - quorum } else { 0 });
         Stage::Lost { absent: victims, count }
     }
@@ -287,8 +300,7 @@ impl<E: Simulated> World<E> {
             return Stage::Over(now);
         }
         if lost.len() >= quorum || (has_liars && waited > BLOCKED) {
-            self.done = true;
-            return Stage::Abandoned;
+            return self.abandon();
         }
         if waited
             > TIMEOUTS_MAX * self.patience * self.timeout().max(self.learned_ms * 1000)
@@ -300,6 +312,11 @@ impl<E: Simulated> World<E> {
             self.order_echo(id, random);
         }
         Stage::Lost { absent, count }
+    }
+
+    fn abandon(&mut self) -> Stage {
+        self.done = true;
+        Stage::Abandoned
     }
 
     /// Gives a rejoining replica the list of the lost voters in its epoch, or now and then one that leaves too few survivors.

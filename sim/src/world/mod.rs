@@ -4,6 +4,7 @@
 //! replicas run, clocks are nearly right; attackers go on. Every correct client's request must be answered within
 //! [`liveness::bound_ms`], and every correct replica must catch up.
 
+pub(crate) mod adoption;
 pub(crate) mod backups;
 pub(crate) mod browsing;
 pub mod collusion;

@@ -8,6 +8,7 @@ use crate::agreement::engine::{JournalKey, Record};
 use crate::common::membership::Genesis;
 use crate::common::types::{ReplicaId, Sequence, Term};
 use crate::common::wire;
+use conclave_crypto::mistake;
 use std::collections::BTreeSet;
 
 /// More terms than the lost replicas can have used without the survivors. If both histories shared a term, an old disk that
@@ -35,12 +36,19 @@ pub struct Adopted {
 }
 
 impl Adopted {
+    /// Whether this replica still belongs to the cluster. One that was removed exits, and so serves none of its blocks.
+    #[must_use]
+    pub fn has_member(&self, id: ReplicaId) -> bool {
+        self.voters.contains(&id) || self.learners.contains(&id)
+    }
+
     /// Whether the log leads to a ledger's block at this height. `proof` is the one that the ledger keeps of that block.
     #[must_use]
     pub fn includes(&self, height: Sequence, proof: &[u8]) -> bool {
         let Some(index) = height.0.checked_sub(self.base.0 + 1) else { return true };
         let term = usize::try_from(index).ok().and_then(|index| self.terms.get(index));
         term.is_some_and(|term| super::verify_proof(proof).is_ok_and(|proven| proven == *term))
+            || mistake!("raft-adoption-ignores-ledger")
     }
 }
 
@@ -59,10 +67,12 @@ impl Raft {
                 .max(journal.read::<TermAndVote>(record::TERM_AND_VOTE)?.unwrap_or_default().term);
             logs.push((journal.log()?, journal));
         }
-        let latest = logs
-            .into_iter()
-            .enumerate()
-            .max_by_key(|(_, (log, _))| (log.last().term, log.last().index));
+        let latest = logs.into_iter().enumerate().max_by_key(|(_, (log, _))| {
+            (
+                log.last().term,
+                Some(log.last().index).filter(|_| !mistake!("raft-shorter-log-adopted")),
+            )
+        });
         let (source, (log, mut journal)) = latest.ok_or(RecoverError::Missing)?;
         let voters =
             Vec::from_iter(journal.epochs(genesis, &log)?.last().members.iter().map(|it| it.id));

@@ -357,6 +357,10 @@ impl Raft {
         let unanswered = self.fetching.unanswered;
         if unanswered > 0 && unanswered.is_multiple_of(FETCHES_PER_REPLICA) {
             self.fetching.from = None;
+            // A replica that is behind stays silent. Without a leader all may be but one, and the cluster waits until that is found.
+            if self.leader.is_none() && self.fetching.turn < self.others().count() {
+                self.fetching.unanswered = 0;
+            }
         }
         if self.fetching.from.is_none() {
             if unanswered == 0 {

@@ -45,6 +45,12 @@ pub(super) fn run(
             home.path(Kind::Ledger).display()
         )));
     }
+    if let Some(id) = packed[adopted.source].filter(|id| !adopted.has_member(*id)) {
+        return Err(refusal(format!(
+            "{source} is of replica {id}, which was removed and so will not serve its blocks; leave it out, or see `conclave-node \
+             recover` to keep the writes that only it has"
+        )));
+    }
     let is_missing = |id: &&ReplicaId| !packed.contains(&Some(**id)) && !without.contains(&id.0);
     if let Some(id) = adopted.learners.iter().find(is_missing) {
         return Err(refusal(format!(

@@ -227,7 +227,7 @@ struct Setting {
     /// Let crashes and stops follow starts at once
     #[arg(long)]
     bursts: bool,
-    /// Lose more journals than replicas may fail, and echo the survivors
+    /// Lose more journals than replicas may fail, and echo the survivors or adopt their log
     #[arg(long)]
     lost_journals: bool,
     /// Do not let the seed add features to those that are asked for

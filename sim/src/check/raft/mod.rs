@@ -49,6 +49,11 @@ impl Log {
         self.entries.get(&index).map(|(term, _)| *term).or(base)
     }
 
+    /// Whether the committed entry with this index and term is in the log, or before it.
+    pub(crate) fn leads_to(&self, index: Sequence, term: Option<Term>) -> bool {
+        index <= self.base.index || (term.is_some() && self.term(index) == term)
+    }
+
     /// The index and term of each entry, and a digest of its batch.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (Sequence, Term, Digest)> {
         self.entries.iter().map(|(index, (term, held))| (*index, *term, *held))

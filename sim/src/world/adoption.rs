@@ -1,0 +1,75 @@
+//! Most journals of a cluster without liars are lost, and the operators let those replicas adopt a survivor's log.
+//!
+//! They follow the manual: all replicas are stopped, and every journal that is left is packed. The adopted log may lack entries that
+//! were committed, which the command makes its operator accept. Such a run ends there, since clients have seen what is gone. But
+//! no ledger that is left may hold one of those entries, unless the command refuses. Any other run goes on with all its checks.
+
+use super::World;
+use crate::check::raft::Log;
+use crate::engine::Simulated;
+use crate::node::Node;
+use crate::node::home::Standing;
+use conclave_config::home::restoring::{self, Adopted};
+use conclave_consensus::agreement::raft::verify_proof;
+use conclave_consensus::common::types::{ReplicaId, Sequence};
+use conclave_crypto::reached;
+
+/// The name of the property that adoption keeps each block of a surviving ledger, or is refused because of such a block.
+pub(crate) const KEPT: &str = "a surviving block is kept";
+
+impl<E: Simulated> World<E> {
+    /// Lets these replicas, which have lost their journals, adopt one. Returns whether the run can go on.
+    pub(super) fn adopt(&mut self, victims: &[u16]) -> bool {
+        (0..self.fabric.n).for_each(|id| self.crash(id));
+        let Some(adopted) = self.adopted_by(victims) else { return false };
+        let log = Log::read(&Vec::from_iter(
+            adopted.records.iter().map(|record| (record.key, record.bytes.clone())),
+        ));
+        let lacks = |(height, proof): &(Sequence, Vec<u8>)| {
+            !log.leads_to(*height, verify_proof(proof).ok())
+        };
+        let loses_entries = lacks(&self.fabric.decided);
+        let refuses = |id: &&u16| {
+            let (height, proof) = self.nodes[usize::from(**id)].ledger.last_proof();
+            !adopted.includes(height, &proof)
+        };
+        if let Some(id) = victims.iter().find(refuses) {
+            reached!("a surviving ledger prevents an adoption");
+            if !loses_entries {
+                self.report(KEPT, format!("r{id} refuses a log that has all committed entries"));
+            }
+            return false;
+        }
+        if let Some(node) = self.nodes.iter().find(|node| lacks(&node.ledger.last_proof())) {
+            let (id, height) = (node.id, node.ledger.height());
+            self.report(KEPT, format!("the adopted log lacks block {height} of r{id}"));
+        }
+        if loses_entries {
+            reached!("an adoption loses committed entries");
+            return false;
+        }
+        reached!("replicas adopt a survivor's log");
+        self.fabric.trace.line(
+            self.fabric.now,
+            format_args!("{victims:?} adopt a log that ends at {}", adopted.last),
+        );
+        for id in victims {
+            self.nodes[usize::from(*id)].adopt(&adopted.records);
+        }
+        (0..self.fabric.n).for_each(|id| self.start(id));
+        true
+    }
+
+    /// The journal that all these replicas get; `None` if the command refuses it because of its members, or no journal is left.
+    fn adopted_by(&self, victims: &[u16]) -> Option<Adopted> {
+        let has_pack =
+            |node: &&Node<E>| node.lost.is_none() && node.home.standing != Standing::Spare;
+        let pack = |node: &Node<E>| Some((ReplicaId(node.id), node.journal.read(0).ok()?));
+        let (packed, journals): (Vec<_>, Vec<_>) =
+            self.nodes.iter().filter(has_pack).filter_map(pack).unzip();
+        let adopt =
+            |id: &u16| restoring::adopt(&self.fabric.genesis, ReplicaId(*id), journals.clone());
+        let adopted = victims.iter().map(adopt).collect::<Result<Vec<_>, _>>().ok()?.pop()?;
+        adopted.has_member(packed[adopted.source]).then_some(adopted)
+    }
+}
