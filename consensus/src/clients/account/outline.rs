@@ -6,6 +6,9 @@ use std::fmt;
 /// A list or an object stays on one line if it has at most so many bytes there.
 const LINE_MAX: usize = 80;
 
+/// No script puts more marks on one letter. A taller pile would cover the line above.
+const MARKS_MAX: usize = 5;
+
 /// A JSON value whose fields keep their order.
 enum Node {
     /// A number, `true`, `false` or `null`.
@@ -29,13 +32,7 @@ pub(super) fn of(json: &str, characters_max: usize) -> String {
 /// A sentence that may quote somebody, with its invisible characters escaped.
 pub(super) fn visible(sentence: &str) -> String {
     let mut out = String::new();
-    for character in sentence.chars() {
-        if matches!(character, ' '..='~') {
-            out.push(character)
-        } else {
-            escape(character, &mut out)
-        }
-    }
+    escape(sentence.chars(), |it| matches!(it, ' '..='~'), &mut out);
     out
 }
 
@@ -49,20 +46,44 @@ pub fn quoted(text: &str) -> String {
 
 fn quote(characters: impl Iterator<Item = char>, mark: char, out: &mut String) {
     out.push(mark);
-    for character in characters {
-        let is_other_mark = matches!(character, '"' | '\'') && character != mark;
-        if is_other_mark { out.push(character) } else { escape(character, out) }
-    }
+    escape(characters, |it| matches!(it, '"' | '\'') && it != mark, out);
     out.push(mark);
 }
 
-fn escape(character: char, out: &mut String) {
-    // Unicode counts the Hangul fillers as letters, and the empty Braille pattern as a symbol.
-    if matches!(character, '\u{115f}' | '\u{1160}' | '\u{3164}' | '\u{ffa0}' | '\u{2800}') {
-        out.extend(character.escape_unicode());
-    } else {
-        out.extend(character.escape_debug());
+/// Shows a combining mark only on a letter, where it is part of the spelling. Elsewhere it could change a digit or a quotation mark.
+fn escape(characters: impl Iterator<Item = char>, stays: impl Fn(char) -> bool, out: &mut String) {
+    let mut marks_left = 0;
+    for character in characters {
+        let is_plain = character.escape_debug().len() == 1;
+        if is_blank(character) {
+            marks_left = 0;
+            out.extend(character.escape_unicode());
+        } else if is_plain || stays(character) {
+            marks_left = if character.is_alphabetic() { MARKS_MAX } else { 0 };
+            out.push(character);
+        } else if marks_left > 0 && is_mark(character) {
+            marks_left -= 1;
+            out.push(character);
+        } else {
+            marks_left = 0;
+            out.extend(character.escape_debug());
+        }
     }
+}
+
+/// Whether this is one of the letters, symbols and marks that show nothing: the Hangul fillers, the empty Braille pattern, the
+/// grapheme joiner, Khmer's inherent vowels and the variation selectors.
+fn is_blank(character: char) -> bool {
+    matches!(
+        character,
+        '\u{115f}' | '\u{1160}' | '\u{3164}' | '\u{ffa0}' | '\u{2800}' | '\u{34f}' | '\u{17b4}' | '\u{17b5}'
+            | '\u{180b}'..='\u{180f}' | '\u{fe00}'..='\u{fe0f}' | '\u{e0100}'..='\u{e01ef}'
+    )
+}
+
+/// The standard library escapes a combining mark at the start of a text only, and any other unprintable character everywhere.
+fn is_mark(character: char) -> bool {
+    format!("a{character}").escape_debug().count() == 2
 }
 
 impl Node {

@@ -212,3 +212,24 @@ fn the_accounts_are_those_of_the_python_verifier() {
 fn letters_that_look_like_spaces_are_escaped() {
     assert_eq!(quoted("a\u{3164}\u{2800}\u{a0}'é"), r#""a\u{3164}\u{2800}\u{a0}'é""#);
 }
+
+#[test]
+fn a_combining_mark_is_shown_on_a_letter_and_escaped_elsewhere() {
+    for word in ["भुगतान", "ज़्यादा", "ชำระเงินที่นี่", "مُحَمَّد", "שָׁלוֹם", "Vie\u{323}\u{302}t", "பணம்"]
+    {
+        assert_eq!(quoted(word), format!("\"{word}\""));
+    }
+    let pile = format!("a{}", "\u{301}".repeat(6));
+    for text in [
+        "\u{301}",
+        "1\u{338}",
+        "a \u{301}",
+        "a\u{fe0f}",
+        "a\u{200c}",
+        "a\u{34f}",
+        "a\u{e0041}",
+        &pile,
+    ] {
+        assert_eq!(quoted(text).matches("\\u{").count(), 1, "{text:?}");
+    }
+}
