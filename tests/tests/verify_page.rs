@@ -205,6 +205,92 @@ fn the_page_agrees_with_the_command_on_demands() {
     assert!(page.set("max_age_s", "300").contains("does not meet your demands"));
 }
 
+/// Makes each kind of proof about the document `deed`, whose SHA-256 is `$hash`.
+const PROOFS: &str = r#"yes deed | head -c 300000 >deed || true; echo other >other; hash=$(sha256sum <deed | cut -c-64)
+    call='{"register":[{"number":7,"buyer":"globex","amount":1,"due_ms":4102444800000,"document":"'$hash'"}]}'
+    owner 0 sealed create deals/; owner 0 sealed key --out net/client0
+    client 0 put d $hash --receipt write; client 0 get d --receipt read; client 0 get d --proof value; client 0 get e --proof absent || true
+    client 0 receipt endorse write --out endorsed
+    printf 'value("d") = "1"\n\nput e %s\n' $hash | client 0 txn --receipt otherwise || true
+    printf '\nput e %s\nget e\ndel e\n' $hash | client 0 txn --receipt undone
+    client 0 call invoices "$call" --receipt call; ! client 0 call invoices "$call" --receipt refused
+    client 0 put deals/1 --receipt sealed <deed; client 0 receipt get deals/1 --disclose --out disclosed-write
+    client 0 get deals/1 --proof disclosed-value --disclose >/dev/null
+    wrap() { client 0 sealed wrap deals/ --about 1 "\"$1\""; }
+    client 0 put offer "{\"deed\":$(wrap $hash),\"memo\":$(wrap none)}"; ! client 0 get offer --proof twins --disclose
+    for field in deed memo; do client 0 get offer --proof disclosed-$field --disclose --field $field; done"#;
+
+#[test]
+fn the_command_and_the_page_answer_each_question_about_each_kind_of_proof() {
+    let cluster = crate::scripts::with_module("invoices", r#"{"banks":[]}"#);
+    sh(&cluster, PROOFS).succeeds();
+    let page = Page::open();
+    for (file, verdict, mention, has_quorum) in [
+        ("write", "carried out", Some(r#"SHA-256 is the value written to "d""#), false),
+        ("endorsed", "carried out", Some(r#"SHA-256 is the value written to "d""#), true),
+        ("read", "carried out", Some(r#"SHA-256 is the value read from "d""#), false),
+        ("otherwise", "did not hold", None, false),
+        ("undone", "carried out", None, false),
+        ("call", "carried out", Some(r#"the field "register.0.document" of the request"#), false),
+        ("refused", "was refused", None, false),
+        ("value", "the value shown", Some("SHA-256 is the value."), true),
+        ("absent", "did not exist", None, true),
+        ("sealed", "carried out", None, false),
+        ("disclosed-write", "carried out", Some("content is the disclosed value"), true),
+        ("disclosed-value", "the value shown", Some("content is the disclosed value"), true),
+        ("disclosed-deed", "the value shown", Some("SHA-256 is the disclosed value"), true),
+        ("disclosed-memo", "the value shown", None, true),
+    ] {
+        let verify = |more: &str| {
+            sh(
+                &cluster,
+                &format!("conclave receipt verify {file} --genesis net/genesis.toml {more}"),
+            )
+        };
+        let said = verify("").succeeds().stdout;
+        assert!(
+            said.contains(verdict) && (said.len() < 20_000 || file == "sealed"),
+            "{file}: {said:.2000}"
+        );
+        let field = file.strip_prefix("disclosed-").filter(|it| ["deed", "memo"].contains(it));
+        assert!(
+            field.is_none_or(|it| said.contains(&format!("sealed in the field  \"{it}\""))),
+            "{said}"
+        );
+        let confirmed = verify("--document deed").exits(i32::from(mention.is_none()));
+        assert!(
+            confirmed.stdout.contains(mention.unwrap_or_default()),
+            "{file}: {}",
+            confirmed.stdout
+        );
+        verify("--document other").exits(1).says(&["proves nothing about other"]);
+        let questions = [
+            ("signers", "quorum", "--signers quorum", has_quorum),
+            ("signed_by", "nobody", "--signed-by nobody", false),
+            ("max_age_s", "3600", "--max-age 1h", true),
+        ];
+        for (_, _, option, holds) in questions {
+            assert_eq!(verify(option).code == 0, holds, "{file} {option}");
+        }
+        verify("--pin value").succeeds();
+
+        let Some(page) = &page else { continue };
+        let give = |kind, name| page.give(kind, &cluster.scratch(name));
+        page.after("document.querySelector('#again').click()");
+        give("genesis", "net/genesis.toml");
+        give("receipt", file);
+        assert!(give("pin", "value").contains(verdict), "{file}");
+        field.inspect(|it| page.0.until_text("#record", &format!("in the field \"{it}\" of")));
+        assert!(give("document", "other").contains("nothing about your document"), "{file}");
+        assert_eq!(give("document", "deed").contains("nothing about"), mention.is_none(), "{file}");
+        page.0.until_text("#record", mention.unwrap_or("not confirmed"));
+        for (field, value, _, holds) in questions.into_iter().chain([("lock", "d", "", false)]) {
+            assert_eq!(page.set(field, value).contains(verdict), holds, "{file} {field}");
+            page.set(field, "");
+        }
+    }
+}
+
 #[test]
 fn an_auditor_checks_a_document_a_refusal_and_wrong_files() {
     let Some(page) = Page::open() else { return };
@@ -229,7 +315,10 @@ fn an_auditor_checks_a_document_a_refusal_and_wrong_files() {
     page.look("proven");
 
     // Tab leads past the record's three controls, and the two of each file.
-    browser.press(&("\u{e004}".repeat(10) + &browser.text("#fingerprint").to_uppercase()));
+    let fingerprint = browser.value("document.querySelector('#fingerprint').textContent");
+    let fingerprint = fingerprint.as_str().expect("a text");
+    assert!(!browser.text("main").contains(fingerprint), "the auditor could copy it");
+    browser.press(&("\u{e004}".repeat(10) + &fingerprint.to_uppercase()));
     browser.until_text("h1", "whose fingerprint you have compared");
     let refused = give("receipt", "refused.json");
     assert!(

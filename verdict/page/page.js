@@ -85,7 +85,10 @@ function draw({ state, headline, fingerprint = null, is_compared = false, sectio
   find("#limits").replaceChildren(...limits.map(it => element("li", "", it)));
   find("#compare h2").textContent = is_compared ? "The fingerprint equals what you typed" : "Left for you: compare the fingerprint";
   if (state === "checking") return;
-  Object.assign(find("#fingerprint"), { textContent: fingerprint, hidden: !fingerprint });
+  // An auditor who saw the fingerprint would copy it, and not ask a member.
+  if (find("#fingerprint").textContent !== fingerprint) find("#telling").open = false;
+  find("#fingerprint").textContent = fingerprint;
+  find("#telling").hidden = !fingerprint;
   find("#record").hidden = state === "empty";
   for (const part of all("[data-proven]")) part.hidden = state !== "proven" && state !== "refusal";
 }

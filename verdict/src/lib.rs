@@ -3,9 +3,11 @@
 #![warn(missing_docs)]
 
 mod age;
+mod document;
 mod verdict;
 mod verified;
 
 pub use age::fault_of_age;
+pub use document::{Mention, NO_MENTION, Words};
 pub use verdict::Verdict;
 pub use verified::{Place, Verified, demand, require_proofs, text_of};

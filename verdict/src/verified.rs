@@ -60,6 +60,11 @@ impl<'a> Verified<'a> {
         self.file.disclosure().map(|it| (&it.key[..], &it.opening.value[..]))
     }
 
+    /// The paths of the fields that hold a disclosed input. The path of a whole value is empty.
+    pub fn disclosed_fields(&self) -> Vec<String> {
+        self.file.input_disclosure().map(|it| it.paths(&self.facts)).unwrap_or_default()
+    }
+
     /// The replicas that have signed.
     pub fn signers(&self) -> impl Iterator<Item = Attribution<'_>> {
         Place::of(&self.facts).attested_by.iter().map(|it| Attribution::of(it, self.genesis))

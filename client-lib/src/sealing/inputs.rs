@@ -88,11 +88,25 @@ impl Client {
         key: &[u8],
         is_meant: impl Fn(&Wrapped) -> bool,
     ) -> Result<InputDisclosure, ClientError> {
+        self.disclose_input_at(proof, key, |_, envelope| is_meant(envelope)).await
+    }
+
+    /// As [`Self::disclose_input`], and also shows `is_meant` the path of the envelope's field, such as `bids.0.rate`.
+    ///
+    /// # Errors
+    /// As [`Self::disclose_input`].
+    pub async fn disclose_input_at(
+        &self,
+        proof: AnyReceipt,
+        key: &[u8],
+        is_meant: impl Fn(&str, &Wrapped) -> bool,
+    ) -> Result<InputDisclosure, ClientError> {
         let facts = proof.verify(self.genesis(), &[]).map_err(ClientError::unreadable)?;
         let shown = |key| {
-            InputDisclosure::envelopes(&proof, &facts, key).into_iter().map(move |it| (key, it))
+            let found = InputDisclosure::envelopes_with_paths(&proof, &facts, key);
+            found.into_iter().map(move |(path, envelope)| Shown { key, path, envelope })
         };
-        let (key, envelope) = choose(shown(key).chain(shown(b"")).collect(), is_meant)?;
+        let Shown { key, envelope, .. } = choose(shown(key).chain(shown(b"")).collect(), is_meant)?;
         let sealed = envelope.bytes().map(|bytes| (envelope.prefix.clone().into_bytes(), bytes));
         self.fetch_to_read(sealed.as_slice(), Instant::now()).await?;
         let opening = self.seal_state().keyring.read().open_wrapped(&envelope).ok_or_else(|| {
@@ -110,7 +124,22 @@ impl Client {
     /// # Errors
     /// If the text is not JSON, or the cluster cannot be asked for a secret.
     pub async fn open_json(&self, json: &str) -> Result<String, ClientError> {
-        self.open_envelopes(json, value_of).await
+        self.open_json_if(json, |_, _| true).await
+    }
+
+    /// As [`Self::open_json`], but leaves an envelope closed unless `is_wanted` accepts it with its plaintext.
+    ///
+    /// # Errors
+    /// As [`Self::open_json`].
+    pub async fn open_json_if(
+        &self,
+        json: &str,
+        mut is_wanted: impl FnMut(&Wrapped, &str) -> bool,
+    ) -> Result<String, ClientError> {
+        let show = |envelope: &Wrapped, opening: &Opening| {
+            value_of(opening).filter(|it| is_wanted(envelope, it))
+        };
+        self.open_envelopes(json, show).await
     }
 
     /// As [`Self::open_json`], but `$opened` holds the envelope's opening. Passing the opening in a call reveals the value to the
@@ -119,13 +148,13 @@ impl Client {
     /// # Errors
     /// As [`Self::open_json`].
     pub async fn disclose_json(&self, json: &str) -> Result<String, ClientError> {
-        self.open_envelopes(json, disclosure_of).await
+        self.open_envelopes(json, |_, opening| disclosure_of(opening)).await
     }
 
     async fn open_envelopes(
         &self,
         json: &str,
-        show: fn(&Opening) -> Option<String>,
+        mut show: impl FnMut(&Wrapped, &Opening) -> Option<String>,
     ) -> Result<String, ClientError> {
         let mut sealed = Vec::new();
         let note = &mut |it: &Wrapped| {
@@ -135,35 +164,57 @@ impl Client {
         open_all(json, note).map_err(not_json)?;
         self.fetch_to_read(&sealed, Instant::now()).await?;
         let keyring = self.seal_state().keyring.read();
-        open_all(json, &mut |it| show(&keyring.open_wrapped(it)?)).map_err(not_json)
+        open_all(json, &mut |it| show(it, &keyring.open_wrapped(it)?)).map_err(not_json)
     }
 }
 
-/// The one envelope that is meant, with the key that holds it. Of several with the same labels, that in the call's input is meant.
+/// An envelope that a proof shows.
+#[derive(Clone)]
+struct Shown<'a> {
+    /// The key whose value holds it; empty for the input of the call.
+    key: &'a [u8],
+    path: String,
+    envelope: Wrapped,
+}
+
+/// The one envelope that is meant. Of several with the same labels, that in the call's input is meant, if the input has only one.
 fn choose(
-    all: Vec<(&[u8], Wrapped)>,
-    is_meant: impl Fn(&Wrapped) -> bool,
-) -> Result<(&[u8], Wrapped), ClientError> {
-    let meant = Vec::from_iter(all.iter().filter(|(_, it)| is_meant(it)));
+    all: Vec<Shown<'_>>,
+    is_meant: impl Fn(&str, &Wrapped) -> bool,
+) -> Result<Shown<'_>, ClientError> {
+    let meant = Vec::from_iter(all.iter().filter(|it| is_meant(&it.path, &it.envelope)));
+    let labels = |Shown { envelope, .. }: &Shown<'_>| (envelope.by.clone(), envelope.about.clone());
     let why = match meant[..] {
         _ if all.is_empty() => {
             let why = "this is not a sealed value, so there is nothing to disclose; its receipt or proof shows all";
             return Err(ClientError::Invalid(why.to_owned()));
         }
-        [] => "no envelope here has those labels",
-        [first, ..] if meant.iter().all(|it| it.1 == first.1) => return Ok(first.clone()),
-        [.., ([_, ..], _), last @ ([], new)]
-            if meant.iter().all(|(_, it)| (&it.by, &it.about) == (&new.by, &new.about)) =>
+        [] => "no envelope here has those labels, or lies in that field",
+        [first, ..] if meant.iter().all(|it| it.envelope == first.envelope) => {
+            return Ok(first.clone());
+        }
+        [.., Shown { key: [_, ..], .. }, last @ Shown { key: [], .. }]
+            if meant.iter().all(|it| labels(it) == labels(last)) =>
         {
             return Ok(last.clone());
         }
         _ => "a disclosure opens one envelope, and there are several",
     };
-    let labels = BTreeSet::from_iter(
-        all.iter().map(|(_, it)| format!("--by {} --about {}", quoted(&it.by), quoted(&it.about))),
-    );
-    let labels = Vec::from_iter(labels.into_iter().take(LABELS_SHOWN_MAX)).join(", or ");
-    Err(ClientError::Invalid(format!("{why}; choose one with {labels}")))
+    let options = |it: &Shown<'_>| {
+        let is_twin = |other: &Shown<'_>| {
+            other.key == it.key && other.envelope != it.envelope && labels(other) == labels(it)
+        };
+        if all.iter().any(is_twin) {
+            format!("--field {}", quoted(&it.path))
+        } else {
+            format!("--by {} --about {}", quoted(&it.envelope.by), quoted(&it.envelope.about))
+        }
+    };
+    let options = BTreeSet::from_iter(all.iter().take(LABELS_SHOWN_MAX).map(options));
+    Err(ClientError::Invalid(format!(
+        "{why}; choose one with {}",
+        Vec::from_iter(options).join(", or ")
+    )))
 }
 
 fn quoted(label: &str) -> String {

@@ -16,7 +16,7 @@ use sha2::{Digest as _, Sha256};
 use std::path::Path;
 use std::time::Duration;
 
-use crate::document::Document;
+use crate::document;
 use crate::records::{self, Records};
 use crate::report::{Report, Section, Span, State, spans, visible};
 use crate::signers;
@@ -128,10 +128,10 @@ fn prove(files: &Files, form: &Form, genesis: &Genesis) -> Result<Report, Failur
     let verified = verify(&text, form, genesis, pin.as_slice())?;
     let token = token(&verified, form, genesis, pin.as_ref())?;
     let verdict = if token.is_some() { Verdict::Held } else { verified.verdict() };
-    let document = (!form.document.is_empty())
-        .then(|| Document::new(&form.document, files.document.clone().finalize().into()));
-    let Records { sections, account, lacks_document } =
-        records::of(&verified, verdict, token, document);
+    let Records { mut sections, account } = records::of(&verified, verdict, token);
+    let hash = files.document.clone().finalize().into();
+    let mentions = (!form.document.is_empty()).then(|| verified.mentions(hash));
+    sections.extend(mentions.iter().map(|it| document::section(&form.document, &hash, it)));
 
     let condition = if is_compared {
         "For the ledger whose fingerprint you have compared,"
@@ -141,7 +141,7 @@ fn prove(files: &Files, form: &Form, genesis: &Genesis) -> Result<Report, Failur
     let [subject, outcome] = verdict.words();
     let mut end = spans!["on the word of "];
     end.extend(signers::listed(&verified));
-    if lacks_document {
+    if mentions.is_some_and(|it| it.is_empty()) {
         end.extend(spans![", ", Span::Alarm("but it proves nothing about your document")]);
     }
     end.push(".".into());

@@ -11,9 +11,7 @@ use conclave_consensus::execution::kv::{KeyChange, changes};
 use conclave_crypto::envelope::Envelope;
 use conclave_verdict::{Place, Verdict, Verified};
 use serde_json::value::RawValue;
-use std::collections::BTreeMap;
 
-use crate::document::Document;
 use crate::report::{Line, Section, Span, cut, literal, name, quoted, spans, visible};
 
 /// The most fields of one value, and the most changes, that are shown outside of the whole account.
@@ -24,24 +22,20 @@ const SHOWN_MAX: usize = 40;
 pub(crate) struct Records {
     pub(crate) sections: Vec<Section>,
     pub(crate) account: String,
-    /// Whether the auditor has given a document that the file does not confirm.
-    pub(crate) lacks_document: bool,
 }
 
 /// A description that is being written.
-struct Draft<'a> {
+struct Draft {
     records: Records,
     verdict: Verdict,
-    document: Option<Document<'a>>,
 }
 
 pub(crate) fn of(
     verified: &Verified<'_>,
     verdict: Verdict,
     token: Option<(Vec<u8>, VerifiedToken)>,
-    document: Option<Document<'_>>,
 ) -> Records {
-    let mut draft = Draft { records: Records::default(), verdict, document };
+    let mut draft = Draft { records: Records::default(), verdict };
     let place = Place::of(&verified.facts);
     let time = date(place.timestamp).replace('T', " at ").replace('Z', " UTC");
     draft.add("When", [spans![format!("{time} by the ledger’s clock, in block {}", place.height)]]);
@@ -61,13 +55,11 @@ pub(crate) fn of(
         }
     }
     draft.disclosure(verified);
-    let Draft { mut records, document, .. } = draft;
+    let mut records = draft.records;
     records.account += &format!("block: {}\n", place.hash);
     for signer in verified.signers() {
         records.account += &format!("attested by: {}\n", account::quoted(&signer.to_string()));
     }
-    records.lacks_document = document.as_ref().is_some_and(|it| !it.is_found());
-    records.sections.extend(document.map(Document::section));
     records
 }
 
@@ -89,7 +81,7 @@ pub(crate) fn limits(verdict: Verdict) -> Vec<&'static str> {
     vec!["That a quoted text or a document is true.", first, second]
 }
 
-impl Draft<'_> {
+impl Draft {
     fn request(&mut self, facts: &RequestFacts, receipt: &Receipt, account: &Account) {
         match account.effect() {
             Effect::Refused(why) => self.add("Refused because", [spans![quoted(why)]]),
@@ -127,12 +119,6 @@ impl Draft<'_> {
                 );
             }
         }
-        // A value that the same request replaced was never in the ledger.
-        for (key, change) in &BTreeMap::from_iter(changes) {
-            if let KeyChange::Put { value, .. } = change {
-                self.seek(value, || spans!["the value written to ", quoted(key)]);
-            }
-        }
     }
 
     fn call(&mut self, call: &Request<'_>, facts: &RequestFacts) {
@@ -150,15 +136,10 @@ impl Draft<'_> {
                 shown(call.json.as_bytes()),
             ],
         );
-        // Anybody can name any document in a query, or in a call that fails.
-        if self.verdict == Verdict::Executed {
-            self.seek(call.json.as_bytes(), || spans!["the request"]);
-        }
         if let Outcome::Executed(result) = &facts.receipt.outcome
             && let Some(Answer { reply: Ok(reply), .. }) = Answer::decode(result)
         {
             self.add("Reply", [shown(reply.as_bytes())]);
-            self.seek(reply.as_bytes(), || spans!["the reply"]);
         }
     }
 
@@ -187,7 +168,6 @@ impl Draft<'_> {
             ],
         );
         self.in_full("value", &entry.value);
-        self.seek(&entry.value, || spans!["the value"]);
     }
 
     fn token(&mut self, lock: &[u8], verified: &VerifiedToken) {
@@ -215,13 +195,25 @@ impl Draft<'_> {
             (_, Some(input)) => {
                 self.in_full("disclosed input about", input.about.as_bytes());
                 self.in_full("claims to be by", input.by.as_bytes());
-                let what = spans![
+                let mut what = spans![
                     "A sealed input about ",
                     quoted(&input.about),
                     ", which claims to be by ",
                     quoted(&input.by),
                     ", in "
                 ];
+                let paths = verified.disclosed_fields();
+                paths.iter().for_each(|path| self.in_full("sealed in the field", path.as_bytes()));
+                for (index, path) in
+                    paths.iter().take(SHOWN_MAX).filter(|it| !it.is_empty()).enumerate()
+                {
+                    what.extend(spans![
+                        if index == 0 { "the field " } else { "and the field " },
+                        quoted(path),
+                        " "
+                    ]);
+                }
+                what.extend(paths.iter().any(|it| !it.is_empty()).then(|| "of ".into()));
                 (what, &input.key[..], &input.opening.value[..])
             }
             (None, None) => return,
@@ -235,12 +227,11 @@ impl Draft<'_> {
             [
                 what,
                 shown(value),
-                spans!["The ledger fixed this value, so no other can be disclosed."],
+                spans!["The ledger fixed this value, so no other can be disclosed for that place."],
             ],
         );
         self.in_full("disclosed key", key);
         self.in_full("disclosed value", value);
-        self.seek(value, || spans!["the disclosed value"]);
     }
 
     fn add(&mut self, title: &'static str, lines: impl IntoIterator<Item = Line>) {
@@ -250,12 +241,6 @@ impl Draft<'_> {
 
     fn in_full(&mut self, label: &str, bytes: &[u8]) {
         self.records.account += &format!("{label}: {}\n", literal(bytes));
-    }
-
-    fn seek(&mut self, value: &[u8], place: impl Fn() -> Line) {
-        if let Some(document) = &mut self.document {
-            document.seek(value, place);
-        }
     }
 }
 

@@ -3,6 +3,7 @@
 import base64
 import json
 import re
+from collections import Counter
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
@@ -26,6 +27,7 @@ INPUT_FORMAT = "conclave disclosure, version 2"
 
 _ENVELOPE_FIELDS = ["about", "by", "prefix", "sealed"]
 _LEVELS_MAX = 128
+_NAME_CHARACTERS_MAX = 100
 _MARK = b"\0sealed1"
 _COMMITMENT = slice(40, 72)
 _HEADER_AND_TAG_BYTES = 88
@@ -53,11 +55,10 @@ def verify_input(file: Node, genesis: Genesis) -> ProvenRequest | ProvenValue:
     by, about = file["by"].text(), file["about"].text()
     parts = file["blinding"].hex(32), by.encode(), about.encode(), value
     text = dict(_stored(proven)).get(key, b"") if key else _successful_input(proven)
-    require(
-        (by, about, digest("call-commitment", *parts)) in _envelopes(_parse(text), _LEVELS_MAX),
-        "its proof does not show an envelope with its labels and its value",
-    )
-    return replace(proven, disclosed_input=DisclosedInput(key, by, about, value))
+    opened = by, about, digest("call-commitment", *parts)
+    paths = tuple(".".join(path) for path, it in _envelopes(_parse(text), ()) if it == opened)
+    require(bool(paths), "its proof does not show an envelope with its labels and its value")
+    return replace(proven, disclosed_input=DisclosedInput(key, by, about, value, paths))
 
 
 def _successful_input(proven: ProvenRequest | ProvenValue) -> bytes:
@@ -98,19 +99,34 @@ def _without_deep_parts(text: str) -> str:
     return "".join(tokens)
 
 
-def _envelopes(value: object, levels: int) -> Iterator[tuple[str, str, bytes | None]]:
-    """Yield the labels and the commitment of each envelope within so many levels."""
-    if levels == 0:
+def _envelopes(
+    value: object, path: tuple[str, ...]
+) -> Iterator[tuple[tuple[str, ...], tuple[str, str, bytes | None]]]:
+    """Yield the path of each envelope, with its labels and its commitment."""
+    if len(path) == _LEVELS_MAX:
         return
+    parts: list[tuple[str, object]] = []
     if isinstance(value, tuple) and all(_is_text(name) for name, _ in value):
         fields = [(name, it) for name, it in value if name != "$opened"]
-        value, found = [it for _, it in fields], dict(fields)
+        found = dict(fields)
         is_envelope = sorted(name for name, _ in fields) == _ENVELOPE_FIELDS
-        if is_envelope and all(map(_is_text, value)) and _is_hex(found["sealed"]):
-            yield found["by"], found["about"], _commitment(bytes.fromhex(found["sealed"]))
-    if isinstance(value, list):
-        for item in value:
-            yield from _envelopes(item, levels - 1)
+        if is_envelope and all(map(_is_text, found.values())) and _is_hex(found["sealed"]):
+            yield path, (found["by"], found["about"], _commitment(bytes.fromhex(found["sealed"])))
+        parts = list(_with_steps(fields))
+    elif isinstance(value, list):
+        parts = [(str(index), item) for index, item in enumerate(value)]
+    for step, part in parts:
+        yield from _envelopes(part, (*path, step))
+
+
+def _with_steps(fields: list[tuple[str, object]]) -> Iterator[tuple[str, object]]:
+    """Yield each field under the name that it has in a path."""
+    counts, seen = Counter(name for name, _ in fields), Counter[str]()
+    for name, value in fields:
+        seen[name] += 1
+        step = re.sub(r"[.#\\]", r"\\\g<0>", name[:_NAME_CHARACTERS_MAX])
+        step += "…" if len(name) > _NAME_CHARACTERS_MAX else ""
+        yield f"{step}#{seen[name]}" if counts[name] > 1 else step, value
 
 
 def _is_text(value: object) -> bool:

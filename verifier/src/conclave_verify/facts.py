@@ -24,6 +24,8 @@ class DisclosedInput:
     claimed_by: str
     about: str
     value: bytes
+    fields: tuple[str, ...] = ()
+    """The path of each field that holds its envelope, such as `bids.0.rate`."""
 
 
 @dataclass(frozen=True)

@@ -18,6 +18,9 @@ pub(crate) struct Labels {
     /// Discloses the sealed input with this subject
     #[arg(long, value_name = "TEXT", requires = "disclose")]
     about: Option<String>,
+    /// Discloses the sealed input in this field, such as bids.initech.rate
+    #[arg(long, value_name = "PATH", requires = "disclose")]
+    field: Option<String>,
 }
 
 impl Labels {
@@ -29,10 +32,11 @@ impl Labels {
         (key, stored): (&[u8], &[u8]),
     ) -> Result<String, ClientError> {
         if !is_marked(stored) {
-            let fits =
-                |wanted: &Option<String>, label: &String| wanted.iter().all(|it| it == label);
-            let is_meant = |it: &Wrapped| fits(&self.by, &it.by) && fits(&self.about, &it.about);
-            let input = client.disclose_input(proof, key, is_meant).await?;
+            let fits = |wanted: &Option<String>, label: &str| wanted.iter().all(|it| it == label);
+            let is_meant = |path: &str, it: &Wrapped| {
+                fits(&self.by, &it.by) && fits(&self.about, &it.about) && fits(&self.field, path)
+            };
+            let input = client.disclose_input_at(proof, key, is_meant).await?;
             let place =
                 if input.key.is_empty() { "the call that wrote this key" } else { "this value" };
             note(&format!(
@@ -41,8 +45,8 @@ impl Labels {
             ));
             return Ok(input.to_json());
         }
-        if self.by.is_some() || self.about.is_some() {
-            let why = "this value is sealed as a whole, so a disclosure reveals all of it; leave out --by and --about if you mean that";
+        if self.by.is_some() || self.about.is_some() || self.field.is_some() {
+            let why = "this value is sealed as a whole, so a disclosure reveals all of it; leave out --by, --about and --field if you mean that";
             return Err(ClientError::Invalid(why.to_owned()));
         }
         Ok(client.disclose(proof, key, stored).await?.to_json())

@@ -2,7 +2,8 @@
 
 pub(crate) mod block;
 pub(crate) mod browsing;
-pub(crate) mod evidence;
+mod document;
+pub(super) mod evidence;
 pub(super) mod facts;
 pub(crate) mod history;
 pub(crate) mod receipt;

@@ -12,6 +12,7 @@ use serde_json::json;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
+use super::document::Document;
 use super::facts;
 use super::receipt_check::Check;
 use super::receipt_endorse::Endorse;
@@ -58,6 +59,9 @@ struct Verify {
     /// Refuses a receipt that this organization of the genesis, or this public key, has not signed
     #[arg(long, value_name = "SIGNER")]
     signed_by: Vec<String>,
+    /// Refuses a receipt that does not identify this file, by its SHA-256 or its content
+    #[arg(long, value_name = "FILE")]
+    document: Option<PathBuf>,
 }
 
 impl ReceiptCommand {
@@ -70,10 +74,16 @@ impl ReceiptCommand {
         };
         let genesis = genesis::load(&verify.genesis)?;
         require_proofs(&genesis, "receipts")?;
-        match (verify.check(&genesis), common.format(Format::Simple)) {
-            (Ok(facts), Format::Json) => print((facts::as_json(&facts) + "\n").as_bytes())?,
-            (Ok(facts), Format::Simple | Format::Table) => {
-                print(facts::as_text(&facts).as_bytes())?
+        let checked = verify.check(&genesis).and_then(|verified| {
+            let document = verify.document.as_deref().map(|it| Document::confirmed(it, &verified));
+            Ok((document.transpose()?, verified))
+        });
+        match (checked, common.format(Format::Simple)) {
+            (Ok((document, verified)), Format::Json) => {
+                print((facts::json_with(&verified, document.as_ref()) + "\n").as_bytes())?
+            }
+            (Ok((document, verified)), Format::Simple | Format::Table) => {
+                print(facts::text_with(&verified, document.as_ref()).as_bytes())?
             }
             (Err(failure), Format::Json) if failure.code == ExitCode::Error => {
                 print_json(&json!({"proven": false, "reason": failure.message}))?;

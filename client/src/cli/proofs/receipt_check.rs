@@ -50,13 +50,7 @@ impl Check {
                 "attested_by": Value::from_iter(verified.signers().map(|it| it.to_json())),
             }))?;
         } else if let Ok(sentence) = &confirmation {
-            print(
-                format!(
-                    "{sentence}\n\n{}",
-                    facts::disclosed(&verified) + &facts::account(&verified)
-                )
-                .as_bytes(),
-            )?;
+            print(format!("{sentence}\n\n{}", facts::contents(&verified)).as_bytes())?;
         }
         confirmation.map(|_| ExitCode::Ok)
     }

@@ -11,7 +11,7 @@
 use super::disclosure::{read_proof, stored};
 use super::json::{Outline, embedded, hex_bytes, parse, pretty};
 use super::{AnyReceipt, Facts, ProofFault, ReceiptError};
-use crate::clients::sealing::inputs::{Wrapped, envelopes_in};
+use crate::clients::sealing::inputs::{Wrapped, envelopes_at, envelopes_in};
 use crate::common::membership::Genesis;
 use crate::common::outcome::Outcome;
 use crate::common::wire;
@@ -65,10 +65,29 @@ impl InputDisclosure {
     /// The envelopes that a proof with these facts shows in the value of a key, or with an empty key in the input of its call.
     #[must_use]
     pub fn envelopes(proof: &AnyReceipt, facts: &Facts, key: &[u8]) -> Vec<Wrapped> {
-        if key.is_empty() {
-            return envelopes_in(successful_input(proof).unwrap_or_default().as_bytes());
-        }
-        stored(proof, facts, key).iter().flat_map(|value| envelopes_in(value)).collect()
+        texts(proof, facts, key).iter().flat_map(|text| envelopes_in(text)).collect()
+    }
+
+    /// As [`Self::envelopes`], each with its [path](envelopes_at).
+    #[must_use]
+    pub fn envelopes_with_paths(
+        proof: &AnyReceipt,
+        facts: &Facts,
+        key: &[u8],
+    ) -> Vec<(String, Wrapped)> {
+        texts(proof, facts, key).iter().flat_map(|text| envelopes_at(text, &|_| true)).collect()
+    }
+
+    /// The [path](envelopes_at) of each field that holds the disclosed envelope. Labels alone do not tell a rate from a memo beside it.
+    #[must_use]
+    pub fn paths(&self, facts: &Facts) -> Vec<String> {
+        let commitment = self.opening.call_commitment(&self.by, &self.about);
+        let is_opened = |it: &Wrapped| {
+            let found = it.bytes().and_then(|bytes| Some(Envelope::parse(&bytes)?.commitment));
+            (&it.by, &it.about, found) == (&self.by, &self.about, Some(commitment))
+        };
+        let texts = texts(&self.proof, facts, &self.key);
+        texts.iter().flat_map(|text| envelopes_at(text, &is_opened)).map(|(path, _)| path).collect()
     }
 
     /// Checks the proof as [`AnyReceipt::verify`] does, and that it shows an envelope with these labels and this value. Returns
@@ -78,15 +97,10 @@ impl InputDisclosure {
     /// [`ReceiptError`] that names what fails first.
     pub fn verify(&self, genesis: &Genesis, pins: &[AnyReceipt]) -> Result<Facts, ReceiptError> {
         let facts = self.proof.verify(genesis, pins)?;
-        let commitment = self.opening.call_commitment(&self.by, &self.about);
-        let is_opened = |it: &Wrapped| {
-            let found = it.bytes().and_then(|bytes| Some(Envelope::parse(&bytes)?.commitment));
-            (&it.by, &it.about, found) == (&self.by, &self.about, Some(commitment))
-        };
-        if Self::envelopes(&self.proof, &facts, &self.key).iter().any(is_opened) {
-            Ok(facts)
-        } else {
+        if self.paths(&facts).is_empty() {
             Err(ProofFault::InputDisclosure.into())
+        } else {
+            Ok(facts)
         }
     }
 
@@ -115,6 +129,15 @@ impl InputDisclosure {
         let Text { proof, key, by, about, value, blinding, .. } = parse(json)?;
         let opening = Opening::new(*blinding.as_bytes(), value);
         Ok(Some(Self { proof: read_proof(json, proof)?, key, by, about, opening }))
+    }
+}
+
+/// The proven value of a key, or with an empty key the input of the proven call.
+fn texts(proof: &AnyReceipt, facts: &Facts, key: &[u8]) -> Vec<Vec<u8>> {
+    if key.is_empty() {
+        Vec::from_iter(successful_input(proof).map(Vec::from))
+    } else {
+        stored(proof, facts, key)
     }
 }
 

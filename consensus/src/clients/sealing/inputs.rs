@@ -7,15 +7,20 @@
 use crate::clients::json_fields;
 use conclave_crypto::envelope::Opening;
 use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
+use serde::de::value::MapDeserializer;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use serde_json::value::RawValue;
+use std::collections::BTreeMap;
 
 /// The field with an envelope's value.
 pub const OPENED: &str = "$opened";
 
 /// The most levels of arrays and objects, as in serde_json.
 const DEPTH_MAX: usize = 128;
+
+/// A path shows so many characters of a name, since each envelope below that name repeats it.
+const NAME_CHARACTERS_MAX: usize = 100;
 
 /// The envelope of an input. A module has it as `conclave_application::Envelope`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,6 +73,19 @@ pub fn envelopes_in(json: &[u8]) -> Vec<Wrapped> {
     found
 }
 
+/// The envelopes that [`envelopes_in`] finds and that `is_wanted`, each with its path, such as `bids.0.rate`. A name that its object
+/// repeats is numbered, as in `rate#2`. A backslash precedes any dot, `#` or backslash within a name.
+#[must_use]
+pub fn envelopes_at(json: &[u8], is_wanted: &dyn Fn(&Wrapped) -> bool) -> Vec<(String, Wrapped)> {
+    let mut found = Vec::new();
+    if let Ok(value) = serde_json::from_slice(json) {
+        walk(value, &mut Vec::new(), &mut |path, envelope| {
+            found.extend(is_wanted(&envelope).then(|| (path.join("."), envelope)));
+        });
+    }
+    found
+}
+
 /// The JSON of an opening's value; `None` if its sender has sealed something else.
 #[must_use]
 pub fn value_of(opening: &Opening) -> Option<String> {
@@ -96,6 +114,54 @@ pub fn has_opened(json: &str) -> bool {
         }
     }
     false
+}
+
+fn walk(value: &RawValue, path: &mut Vec<String>, on_envelope: &mut dyn FnMut(&[String], Wrapped)) {
+    let parts = match value.get().as_bytes().first() {
+        _ if path.len() == DEPTH_MAX => return,
+        Some(b'[') => {
+            let items: Vec<&RawValue> = serde_json::from_str(value.get()).unwrap_or_default();
+            Vec::from_iter((0..).map(|index: usize| index.to_string()).zip(items))
+        }
+        Some(b'{') => {
+            let mut fields = json_fields::of_object(value).unwrap_or_default();
+            fields.retain(|(name, _)| name != OPENED);
+            if let Some(envelope) = as_envelope(&fields) {
+                return on_envelope(path, envelope);
+            }
+            with_steps(&fields)
+        }
+        _ => return,
+    };
+    for (step, part) in parts {
+        path.push(step);
+        walk(part, path, on_envelope);
+        path.pop();
+    }
+}
+
+fn as_envelope(fields: &[(String, &RawValue)]) -> Option<Wrapped> {
+    let fields = fields.iter().map(|(name, value)| (name.as_str(), *value));
+    Wrapped::deserialize(MapDeserializer::new(fields)).ok()
+}
+
+/// The fields of an object, each under the name that it has in a path.
+fn with_steps<'a>(fields: &[(String, &'a RawValue)]) -> Vec<(String, &'a RawValue)> {
+    let mut counts = BTreeMap::<&str, (usize, usize)>::new();
+    fields.iter().for_each(|(name, _)| counts.entry(name).or_default().1 += 1);
+    let step = |(name, value): &(String, &'a RawValue)| {
+        let (seen, all) = counts.get_mut(name.as_str()).expect("it was counted");
+        *seen += 1;
+        let mut characters = name.chars();
+        let mut step = String::new();
+        for character in characters.by_ref().take(NAME_CHARACTERS_MAX) {
+            step.extend(matches!(character, '.' | '#' | '\\').then_some('\\'));
+            step.push(character);
+        }
+        step.extend(characters.next().map(|_| '…'));
+        (if *all > 1 { format!("{step}#{seen}") } else { step }, *value)
+    };
+    fields.iter().map(step).collect()
 }
 
 fn copy(value: &RawValue, open: Opener<'_>, levels: usize) -> String {
@@ -154,6 +220,17 @@ mod tests {
         let nested = Opening::new([0; 32], br#"{"$opened":1,"a":2}"#.to_vec());
         assert_eq!(value_of(&nested).unwrap(), r#"{"a":2}"#);
         assert_eq!(value_of(&Opening::new([0; 32], b"1,\"by\":2".to_vec())), None);
+    }
+
+    #[test]
+    fn no_two_envelopes_have_the_same_path() {
+        let json =
+            r#"{"a":{"b":@},"a.b":@,"c":[1,@],"d":@,"d":@,"d#1":@,"$opened":@,"e":{"by":"a"}}"#
+                .replace('@', r#"{"prefix":"p/","by":"a","about":"","sealed":"00","$opened":1}"#);
+        let (paths, found): (Vec<_>, Vec<_>) =
+            envelopes_at(json.as_bytes(), &|_| true).into_iter().unzip();
+        assert_eq!(paths, ["a.b", r"a\.b", "c.1", "d#1", "d#2", r"d\#1"]);
+        assert_eq!(found, envelopes_in(json.as_bytes()));
     }
 
     #[test]
