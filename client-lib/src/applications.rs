@@ -248,6 +248,11 @@ impl Replied<String> {
 }
 
 impl ApplicationError {
+    /// A refusal that no block records.
+    pub(crate) fn unordered(failure: Failure) -> Self {
+        Self::Refused(Replied::at(Sequence(0)).with(failure))
+    }
+
     /// The error for a result in the store's encoding. Before the switch a call is a malformed transaction.
     fn of_store(result: &[u8]) -> Self {
         match kv::Answer::decode(result) {

@@ -4,6 +4,7 @@ use conclave_application::Input;
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::clients::sealing::Withheld;
 use conclave_consensus::clients::sealing::inputs::has_opened;
+use conclave_consensus::common::outcome::State;
 use conclave_consensus::common::types::Timestamp;
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::applications::{Advice, DryRun, Inquiry};
@@ -43,11 +44,8 @@ impl Client {
             return Err(ClientError::Invalid(why.to_owned()));
         }
         let (application, json) = (application.to_owned(), json.to_owned());
-        let operations = Inquiry::DryRun { application, input, json, time: now() }.encode();
-        self.check_size(&operations).await.map_err(ClientError::Refused)?;
-        for _ in 0..ATTEMPTS_MAX {
-            let read = self.read_unordered(operations.clone(), Consistency::Linearizable, called);
-            let Some(state) = read.await? else { continue };
+        let inquiry = Inquiry::DryRun { application, input, json, time: now() };
+        if let Some(state) = self.inquire_of_quorum(&inquiry).await? {
             if let Ok(kv::Answer::Refused(refusal)) = kv::Answer::decode(&state.answer) {
                 return Err(ClientError::Refused(refusal));
             }
@@ -61,18 +59,34 @@ impl Client {
             };
             return Ok(result);
         }
-        let is_slow = called.elapsed() >= self.timeout() / 2;
-        // If replicas are missing, this names them.
-        let rest = self.clone().with_timeout(self.timeout().saturating_sub(called.elapsed()));
-        if let Err(CallFailure::Client(error)) = rest.barrier().await {
-            return Err(error);
-        }
-        let why = if is_slow {
+        let why = if called.elapsed() >= self.timeout() / 2 {
             "the replicas did not agree on the dry run within half of the timeout; try again with a longer one"
         } else {
             "the replicas do not agree on the dry run, because its rows keep changing; try again"
         };
         Err(ClientError::Answer(why.to_owned()))
+    }
+
+    /// A linearizable reply to an inquiry; `None` if a quorum is reachable and does not agree.
+    pub(crate) async fn inquire_of_quorum(
+        &self,
+        inquiry: &Inquiry,
+    ) -> Result<Option<State>, ClientError> {
+        let (operations, called) = (inquiry.encode(), Instant::now());
+        self.check_size(&operations).await.map_err(ClientError::Refused)?;
+        for _ in 0..ATTEMPTS_MAX {
+            let read = self.read_unordered(operations.clone(), Consistency::Linearizable, called);
+            if let Some(state) = read.await? {
+                return Ok(Some(state));
+            }
+        }
+        // If replicas are missing, this names them.
+        let rest = self.clone().with_timeout(self.timeout().saturating_sub(called.elapsed()));
+        if let Err(CallFailure::Client(error)) = rest.barrier().await {
+            Err(error)
+        } else {
+            Ok(None)
+        }
     }
 
     /// Whether the cluster is known to have version 4. A new client waits a moment to hear of it.

@@ -3,7 +3,7 @@
 use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::common::wire;
-use conclave_consensus::execution::applications::Failure;
+use conclave_consensus::execution::applications::{Advice, Failure, Inquiry};
 use conclave_consensus::execution::sessions::RequestPosition;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -12,6 +12,7 @@ use crate::applications::{ApplicationError, Replied};
 use crate::browse::{BrowseError, Browser, Mark};
 use crate::client::Client;
 use crate::error::ClientError;
+use crate::governing::GovernError;
 
 /// The most characters of an idempotency key.
 const KEY_CHARACTERS_MAX: usize = 255;
@@ -79,6 +80,55 @@ impl Client {
             return Err(ClientError::Invalid(why.to_owned()).into());
         }
         result
+    }
+
+    /// Looks up the call that this organization has made with an idempotency key, and runs nothing. The result is as
+    /// [`Self::call_json_once`] would return it.
+    ///
+    /// `None` means that the ledger has no record of the key now. **That does not settle an unknown outcome**: the call may still be
+    /// in flight, or may have run more than 24 hours ago.
+    ///
+    /// # Errors
+    /// As [`Self::call_json_once`], and if the replicas are older than release 0.8.
+    pub async fn look_up_call(
+        &self,
+        application: &str,
+        key: &str,
+    ) -> Result<Option<Replied<String>>, ApplicationError> {
+        check_idempotency_key(key)?;
+        let Some(first) = self.position_of_call(application, key).await? else {
+            // A mistyped name must not look like a call that has not run.
+            return match self.applications().await {
+                Ok(all) if all.0.contains_key(application) => Ok(None),
+                Ok(_) => Err(ApplicationError::unordered(Failure::Unknown)),
+                Err(GovernError::Client(error)) => Err(error.into()),
+                Err(_) => Err(ApplicationError::NotSwitched),
+            };
+        };
+        match Box::pin(retry_unavailable(self, || self.answer_at(first))).await {
+            Ok(Some(answer)) => Replied::repeated(&answer, first).map(Some),
+            Ok(None) | Err(_) => Err(ApplicationError::unordered(Failure::Repeated(first))),
+        }
+    }
+
+    async fn position_of_call(
+        &self,
+        application: &str,
+        key: &str,
+    ) -> Result<Option<RequestPosition>, ClientError> {
+        let inquiry =
+            Inquiry::KeyedCall { application: application.to_owned(), key: key.to_owned() };
+        let why = match self.inquire_of_quorum(&inquiry).await?.map(|it| Advice::decode(&it.answer))
+        {
+            Some(Advice::KeyedCall(first)) => return Ok(first),
+            _ if self.entry_of(self.key()).await?.is_none() => {
+                "a call is looked up with a client's key, and not with an owner's"
+            }
+            _ => {
+                "the replicas do not agree on this key; a lookup needs release 0.8 or later on a quorum of them"
+            }
+        };
+        Err(ClientError::Invalid(why.to_owned()))
     }
 
     /// The answer to an earlier request; `None` if the block has no executed request there.

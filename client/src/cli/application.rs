@@ -1,4 +1,4 @@
-//! `conclave call` and `query`.
+//! `conclave call`, `query` and `lookup`.
 
 use clap::Args;
 use conclave_client_lib::applications::{ApplicationError, Replied};
@@ -9,6 +9,7 @@ use conclave_config::ExitCode;
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::applications::{Failure as Reason, Kind};
 use conclave_etcd::position_text;
+use serde_json::Map;
 
 use super::common::json_input::read_json;
 use super::common::receipt_file::{ReceiptFile, ReceiptTo};
@@ -44,6 +45,80 @@ pub(super) struct Invoke {
     sealed_for: SealedFor,
     #[command(flatten)]
     receipt: ReceiptTo,
+}
+
+/// Arguments of `lookup`.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Prints the call's reply, or exits with 4 if the call was refused. Exits with 2 if the outcome is still unknown: a call that is not \
+found may yet run.")]
+pub(super) struct Lookup {
+    /// The application
+    name: String,
+    /// The key that a client of your organization has given the call
+    #[arg(long, value_name = "KEY")]
+    idempotency_key: String,
+    #[command(flatten)]
+    receipt: ReceiptTo,
+}
+
+/// The words for an idempotency key that the ledger does not know.
+pub(super) const NO_RECORD: &str = "the outcome is still unknown: the ledger has no record of this key now, but the call may yet run, \
+    or may have run more than 24 hours ago";
+
+const RESULT_IS_GONE: &str = "that was an earlier call with this key, whose result cannot be fetched and may have been a refusal";
+
+impl Lookup {
+    pub(super) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
+        let client = common.connect()?;
+        let mut receipt = self.receipt.open(client.genesis()).await?;
+        let printed = !receipt.takes_stdout();
+        let replied = closing(&client, async {
+            let found = client.look_up_call(&self.name, self.idempotency_key.trim_ascii()).await;
+            let position = match &found {
+                Ok(replied) => replied.as_ref().and_then(Replied::position),
+                Err(ApplicationError::Refused(refused)) => refused.position(),
+                Err(_) => None,
+            };
+            if let Some(position) = position {
+                note(&format!("this key was used at {}", position_text(position)));
+                let text = receipt.of_earlier(&client, position).await?;
+                receipt.write_text(text).await?;
+            }
+            match found {
+                Ok(Some(replied)) => Ok(replied),
+                Ok(None) => {
+                    common.details.get_or_init(|| {
+                        Map::from_iter(
+                            [("error", "outcome_unknown"), ("code", "no_record")]
+                                .map(|(name, word)| (name.into(), word.into())),
+                        )
+                    });
+                    Err(Failure::new(ExitCode::Unreachable, NO_RECORD))
+                }
+                Err(ApplicationError::Refused(Replied {
+                    reply: Reason::Repeated(first), ..
+                })) => {
+                    common.written(first.height.0);
+                    Err(Failure::new(ExitCode::Error, RESULT_IS_GONE))
+                }
+                Err(ApplicationError::Refused(refused)) if position.is_some() => {
+                    common.details.get_or_init(|| dry_run::refusal_fields(&refused.reply));
+                    Err(ApplicationError::Refused(refused).into())
+                }
+                // Exit code 4 would say that the call itself was refused.
+                Err(error) if error.exit_code() == ExitCode::Refused => {
+                    Err(Failure::invalid(Failure::from(error).message))
+                }
+                Err(error) => Err(error.into()),
+            }
+        });
+        let replied = replied.await?;
+        if printed {
+            print_reply(&replied, common.format(Format::Simple))?;
+        }
+        Ok(ExitCode::Ok)
+    }
 }
 
 impl Call {
@@ -99,8 +174,7 @@ impl Invoke {
             };
             if let Reason::Repeated(first) = refused.reply {
                 common.written(first.height.0);
-                let message = "that was an earlier call with this key, whose result cannot be fetched and may have been a refusal";
-                return Err(Failure::new(ExitCode::Error, message));
+                return Err(Failure::new(ExitCode::Error, RESULT_IS_GONE));
             }
             common.wrote_nothing();
             let mut details = dry_run::refusal_fields(&refused.reply);

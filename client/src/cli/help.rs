@@ -10,7 +10,7 @@ const GROUPS: [(&str, &[&str]); 11] = [
         &["put", "get", "delete", "cas", "txn", "compact", "watch", "import", "export", "mirror"],
     ),
     ("Confidential values", &["sealed"]),
-    ("Applications", &["call", "query", "events", "applications", "application"]),
+    ("Applications", &["call", "query", "lookup", "events", "applications", "application"]),
     ("Leases, locks and elections", &["lease", "lock", "elect", "token"]),
     ("Serve etcd's API", &["gateway"]),
     ("Inspect a cluster", &["status", "doctor", "view", "members", "organizations", "limits"]),

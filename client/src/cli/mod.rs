@@ -85,6 +85,8 @@ enum Command {
     Call(application::Call),
     /// Queries an application, which only reads its rows
     Query(application::Invoke),
+    /// Prints the result of an earlier call by its idempotency key, and runs nothing
+    Lookup(application::Lookup),
     /// Prints the events of an application, and follows it
     Events(events::Events),
     /// Lists the applications with their versions and prefixes
@@ -250,6 +252,7 @@ fn dispatch(command: Command, common: &Common) -> Result<ExitCode, Failure> {
         Command::Compact(command) => common.block_on(command.run(common)),
         Command::Call(command) => common.block_on(command.run(common)),
         Command::Query(command) => common.block_on(command.run(Kind::Query, None, common)),
+        Command::Lookup(command) => common.block_on(command.run(common)),
         Command::Events(command) => command.run(common),
         Command::Applications(command) => common.block_on(command.run(common)),
         Command::Application(command) => command.run(common),

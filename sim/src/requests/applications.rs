@@ -45,7 +45,7 @@ impl Draw<'_> {
     pub(super) fn inquiry(&mut self) -> Inquiry {
         let (application, json, time) = (self.application(), self.input(), self.ledger.now);
         let input = self.pick(&[Input::Setup, Input::Call, Input::Query]);
-        match self.random.below(10) {
+        match self.random.below(11) {
             0 => Inquiry::Forms(application),
             1 => Inquiry::Explain(application, input, json),
             2 => Inquiry::Rehearse(self.deploy()),
@@ -57,6 +57,7 @@ impl Draw<'_> {
             4 => Inquiry::Query { application, json, time },
             5 => Inquiry::CheckEvents(self.deploy()),
             6 => Inquiry::Recovery,
+            7 => Inquiry::KeyedCall { application, key: json },
             _ => Inquiry::DryRun { application, input, json, time },
         }
     }

@@ -6,6 +6,7 @@ use super::Failure;
 use crate::common::types::Timestamp;
 use crate::common::{tagged, wire};
 use crate::execution::governance::Deploy;
+use crate::execution::sessions::RequestPosition;
 use conclave_application::host::Emitted;
 use conclave_application::{Forms, Input};
 use serde::{Deserialize, Serialize};
@@ -56,6 +57,13 @@ pub enum Inquiry {
     CheckEvents(Deploy),
     /// Whether the owners have ever voted to recover an earlier cluster's keys. Clients send it from cluster version 5 on.
     Recovery,
+    /// The call that the asking client's organization has made with an idempotency key.
+    KeyedCall {
+        /// The application.
+        application: String,
+        /// The key.
+        key: String,
+    },
 }
 
 /// The answer to an [`Inquiry`].
@@ -76,6 +84,8 @@ pub enum Advice {
     DryRun(DryRun),
     /// Whether the cluster has had a recovery.
     Recovery(bool),
+    /// The position of that call, if the ledger remembers one.
+    KeyedCall(Option<RequestPosition>),
 }
 
 /// All that a run would do now. It has no versions and no positions, on which replicas at different heights would disagree.

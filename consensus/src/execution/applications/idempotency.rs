@@ -15,7 +15,7 @@ use crate::common::wire;
 use crate::execution::ledger::parse;
 use crate::execution::sessions::RequestPosition;
 use crate::execution::state_machine::StateView;
-use crate::execution::storage::{StorageError, Table};
+use crate::execution::storage::{StorageError, Table, TableReader};
 use conclave_crypto::digest::{Digest, digest};
 use conclave_crypto::mistake;
 use serde::de::DeserializeOwned;
@@ -57,6 +57,18 @@ impl KeyedCall {
                 Failure::KeyReused(position)
             }
         }))
+    }
+
+    /// The position of the call that has this key, whatever its input was.
+    pub(crate) fn first(
+        &self,
+        rows: &dyn TableReader,
+    ) -> Result<Option<RequestPosition>, StorageError> {
+        let key = key_row(self.id);
+        let row = rows.get(Table::Coordination, &key)?;
+        let first: Option<(RequestPosition, Digest)> =
+            row.map(|row| parse(Table::Coordination, &key, &row)).transpose()?;
+        Ok(first.map(|(position, _)| position))
     }
 
     /// Records that this call has run, and forgets the oldest keys if their time is up.

@@ -5,7 +5,9 @@ use super::deploying::Sent;
 use super::store_motions::has_had_recovery;
 use crate::common::authorize::Sender;
 use crate::common::types::{ClientId, Timestamp};
-use crate::execution::applications::{Advice, DryRun, Failure, Inquiry, Program, caller};
+use crate::execution::applications::{
+    Advice, DryRun, Failure, Inquiry, KeyedCall, Kind, Program, Request, caller,
+};
 use crate::execution::governance::{Deploy, SETUP_BYTES_MAX};
 use crate::execution::sessions::RequestPosition;
 use crate::execution::state_machine::StateMachine;
@@ -44,6 +46,17 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
                 .map(Advice::DryRun),
             Inquiry::Query { .. } => None,
             Inquiry::Recovery => Some(Advice::Recovery(has_had_recovery(&*self.storage)?)),
+            Inquiry::KeyedCall { application, key } => {
+                let Sender::Client(client) = sender else { return Ok(Advice::None) };
+                let call = Request {
+                    kind: Kind::Call,
+                    application: &format!("{application}#{key}"),
+                    json: "",
+                };
+                Some(Advice::KeyedCall(
+                    KeyedCall::new(&client.organization, &call).first(&*self.storage)?,
+                ))
+            }
             _ if *sender != Sender::Owner && !mistake!("anybody-rehearses") => None,
             Inquiry::Rehearse(deploy) => self.rehearse(key, deploy)?,
             Inquiry::CheckEvents(deploy) => {

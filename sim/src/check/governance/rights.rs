@@ -59,9 +59,9 @@ impl Governance {
         let holder = self.holder(&sender).ok_or("a revoked or unknown key gets advice")?;
         let is_authorized = match inquiry {
             Inquiry::Forms(_) | Inquiry::Explain(..) | Inquiry::Recovery => true,
-            Inquiry::Query { .. } | Inquiry::DryRun { input: Input::Query, .. } => {
-                holder == Holder::Client
-            }
+            Inquiry::Query { .. }
+            | Inquiry::KeyedCall { .. }
+            | Inquiry::DryRun { input: Input::Query, .. } => holder == Holder::Client,
             Inquiry::DryRun { input: Input::Call, application, .. } => {
                 self.clients.get(&sender).is_some_and(|it| it.role != Role::Reader)
                     && self.clients.may_call(&sender, application)

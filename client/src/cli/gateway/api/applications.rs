@@ -19,6 +19,7 @@ use serde_json::{Map, Value};
 use super::parameters::Parameters;
 use super::problem::{Cause, Problem};
 use super::{Api, json_in};
+use crate::cli::application::NO_RECORD;
 use crate::cli::deployments::deployment_json;
 use crate::cli::dry_run::{refusal_fields, to_json};
 
@@ -30,6 +31,8 @@ struct Invocation {
     key: Option<String>,
     receipt: Wanted,
     is_dry_run: bool,
+    /// Whether it only asks for the result of an earlier call with its key.
+    is_lookup: bool,
 }
 
 /// The parameter `receipt`.
@@ -90,18 +93,9 @@ impl Api {
         if !is_valid_name(name) {
             return Err(unknown(name));
         }
-        let receipt = query.parsed("receipt", "quick, true or false", |text| match text {
-            "quick" => Some(Wanted::Quick),
-            "true" => Some(Wanted::Whole),
-            _ => (text == "false").then_some(Wanted::None),
-        });
-        let receipt = receipt?.unwrap_or_default();
-        let is_dry_run = query.flag("dry_run")?;
+        let (receipt, is_dry_run) = (self.wanted(query)?, query.flag("dry_run")?);
         if receipt != Wanted::None && is_dry_run {
             return Err(Cause::Malformed.because("a dry run has no receipt"));
-        }
-        if receipt != Wanted::None {
-            self.require_proofs("receipts")?;
         }
         let mut keys = head.headers.get_all("idempotency-key").iter();
         let key = keys.next().map(|key| String::from_utf8_lossy(key.as_bytes()).into_owned());
@@ -109,8 +103,15 @@ impl Api {
             return Err(Cause::Malformed.because("the header Idempotency-Key is repeated"));
         }
         let client = if is_call { self.with_readers_of(query)? } else { self.client.clone() };
-        let invocation =
-            Invocation { client, kind, application: name.to_owned(), key, receipt, is_dry_run };
+        let invocation = Invocation {
+            client,
+            kind,
+            application: name.to_owned(),
+            key,
+            receipt,
+            is_dry_run,
+            is_lookup: false,
+        };
         Ok(Route {
             method: if is_call { "call" } else { "query" },
             body_bytes_max: self.client.transaction_bytes_max(),
@@ -123,9 +124,50 @@ impl Api {
         })
     }
 
+    /// The route that looks up a call. It needs no `--allow-calls`, since it changes nothing.
+    pub(super) fn lookup(
+        &self,
+        name: &str,
+        query: &mut Parameters<'_>,
+    ) -> Result<Route<'_>, Problem> {
+        let invocation = Invocation {
+            client: self.client.clone(),
+            kind: Kind::Call,
+            application: name.to_owned(),
+            key: Some(query.text("idempotency_key")?.trim_ascii().to_owned()),
+            receipt: self.wanted(query)?,
+            is_dry_run: false,
+            is_lookup: true,
+        };
+        let respond = async move {
+            self.invoke(&invocation, Bytes::new()).await.unwrap_or_else(Problem::into)
+        };
+        Ok(Route {
+            method: "lookup",
+            body_bytes_max: 0,
+            writes: None,
+            handler: Box::new(|_| Box::pin(respond)),
+        })
+    }
+
+    fn wanted(&self, query: &mut Parameters<'_>) -> Result<Wanted, Problem> {
+        let receipt = query.parsed("receipt", "quick, true or false", |text| match text {
+            "quick" => Some(Wanted::Quick),
+            "true" => Some(Wanted::Whole),
+            _ => (text == "false").then_some(Wanted::None),
+        });
+        let receipt = receipt?.unwrap_or_default();
+        if receipt != Wanted::None {
+            self.require_proofs("receipts")?;
+        }
+        Ok(receipt)
+    }
+
     async fn invoke(&self, invocation: &Invocation, body: Bytes) -> Result<OwnResponse, Problem> {
-        let Invocation { client, kind, application, key, receipt, is_dry_run } = invocation;
-        let (json, wants_receipt) = (&json_in(&body)?, *receipt != Wanted::None);
+        let Invocation { client, kind, application, key, receipt, is_dry_run, is_lookup } =
+            invocation;
+        let json = &if *is_lookup { String::new() } else { json_in(&body)? };
+        let wants_receipt = *receipt != Wanted::None;
         if *is_dry_run {
             if let (Kind::Call, Some(key)) = (kind, key) {
                 check_idempotency_key(key)?;
@@ -133,6 +175,10 @@ impl Api {
             return Self::dry_run(client, *kind, application, json).await;
         }
         let result = match (kind, key) {
+            (Kind::Call, Some(key)) if *is_lookup => {
+                let found = Box::pin(client.look_up_call(application, key)).await;
+                found.transpose().ok_or_else(|| Cause::OutcomeUnknown.because(NO_RECORD))?
+            }
             (Kind::Call, Some(key)) => client.call_json_once(application, key, json).await,
             (Kind::Call, None) => client.call_json(application, json).await,
             // Only a query that is ordered has a receipt.
@@ -151,7 +197,7 @@ impl Api {
             }
             Err(ApplicationError::Refused(refused)) => {
                 let mut problem = problem(&refused.reply, application);
-                if refused.reply.is_of_application() {
+                if refused.reply.is_of_application() && !is_lookup {
                     problem.message =
                         client.refusal_in_words(&refused.reply, *kind, application, json).await;
                 }

@@ -116,6 +116,7 @@ impl Api {
             ["applications", name, "query"] => {
                 self.invocation(Kind::Query, name, &mut query, head)?
             }
+            ["applications", name, "lookup"] => self.lookup(name, &mut query)?,
             ["applications", _, "events"] => {
                 return Err(Cause::WrongMethod.because("this route takes only GET"));
             }
