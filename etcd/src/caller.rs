@@ -1,7 +1,7 @@
 //! Who is at the other end of a connection.
 
 use serde_json::{Value, json};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 /// The client of a connection.
 #[derive(Clone, Debug)]
@@ -14,7 +14,23 @@ pub(crate) enum Caller {
     Process { uid: u32, pid: Option<i32> },
 }
 
+/// What all connections of one caller have in common.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum CallerId {
+    Address(IpAddr),
+    Names(Vec<String>),
+    User(u32),
+}
+
 impl Caller {
+    pub(crate) fn id(&self) -> CallerId {
+        match self {
+            Self::Loopback(from) => CallerId::Address(from.ip()),
+            Self::Certified { names, .. } => CallerId::Names(names.clone()),
+            Self::Process { uid, .. } => CallerId::User(*uid),
+        }
+    }
+
     /// The caller as the log of writes names it.
     pub(crate) fn to_json(&self) -> Value {
         match self {

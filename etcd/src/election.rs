@@ -78,7 +78,7 @@ impl Gateway {
         request: CampaignRequest,
         exchange: &Exchange,
     ) -> Result<CampaignResponse, Status> {
-        let _waiting = self.metrics.streams.take()?;
+        let _waiting = self.metrics.streams.take(exchange.caller.id())?;
         let CampaignRequest { name, mut lease, value } = request;
         if lease == 0 {
             let granting = self.exchange(Arc::clone(&exchange.caller), "LeaseGrant");
@@ -119,7 +119,7 @@ impl Gateway {
         put: PutRequest,
         exchange: Exchange,
     ) -> Result<Contender, Status> {
-        let (key, _counted) = (put.key.clone(), self.metrics.streams.take()?);
+        let (key, _counted) = (put.key.clone(), self.metrics.streams.take(exchange.caller.id())?);
         let put = self.put(put, &exchange).await?;
         let written = put.header.unwrap_or_default().revision;
         let created = put.prev_kv.map_or(written, |earlier| earlier.create_revision);
@@ -274,7 +274,7 @@ impl Drop for Contender {
         let gateway = Arc::clone(&self.gateway);
         let exchange = gateway.exchange(Arc::clone(&self.caller), "Resign");
         // If this fails, the key ends with its lease.
-        let counted = gateway.metrics.streams.take();
+        let counted = gateway.metrics.streams.take(self.caller.id());
         tokio::spawn(async move {
             let _awaited_by_a_stop = counted;
             gateway.run(delete, &exchange).await

@@ -43,6 +43,8 @@ pub struct Options {
     pub namespace: Vec<u8>,
     /// The memory that the process may use, to which the gateway fits its requests and responses. Bytes.
     pub memory_limit: Option<u64>,
+    /// The files that the process may open, to which the gateway fits its connections.
+    pub open_files_max: Option<u64>,
     /// The routes under `/conclave/`.
     pub own_routes: Option<Box<dyn OwnRoutes>>,
 }
@@ -67,7 +69,7 @@ impl Gateway {
         // Decoding a request and encoding a response take several times their size.
         let share =
             options.memory_limit.and_then(|it| usize::try_from(it / 8).ok()).unwrap_or(usize::MAX);
-        let (metrics, budget) = (Metrics::new(), Budget::new(share));
+        let (metrics, budget) = (Metrics::new(options.open_files_max), Budget::new(share));
         let (memory, latest) = (ResponseMemory::new(share), AtomicU64::new(0));
         let cluster = namespace::under(&options.namespace, cluster);
         let (needs, is_stopping) = (Vec::new(), watch::Sender::new(false));

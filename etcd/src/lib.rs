@@ -5,9 +5,9 @@
 //!
 //! | file                                              | job                                              |
 //! |---------------------------------------------------|--------------------------------------------------|
-//! | `server`, `listener`, `tls`                       | accepts connections                              |
+//! | `server`, `listener`, `tls`, `revocation`         | accepts connections                              |
 //! | `authority`, `huffman`                            | drops a header that the HTTP/2 server refuses    |
-//! | `caller`, `admission`                             | identifies and authorizes the caller             |
+//! | `caller`, `admission`, `capped`                   | identifies, authorizes and limits the caller     |
 //! | `routes`, `methods`                               | maps each path to its handler                    |
 //! | `body`, `grpc`, `json`, `messages`                | reads requests and writes responses              |
 //! | `memory`                                          | bounds the size of responses                     |
@@ -24,6 +24,7 @@ mod admission;
 mod authority;
 mod body;
 mod caller;
+mod capped;
 mod cluster;
 mod election;
 mod exchange;
@@ -47,6 +48,7 @@ mod metrics;
 mod namespace;
 mod own;
 mod probes;
+mod revocation;
 mod routes;
 mod server;
 mod status;
@@ -57,6 +59,7 @@ pub use cluster::{Cluster, ClusterError, MayHold, Pending, RenewedLease, TimeToL
 pub use gateway::{Identity, Options};
 pub use log::{WriteOutcome, position_text};
 pub use own::{EventStream, OwnResponse, OwnRoutes, Route};
+pub use revocation::{MalformedRevocations, Revocations};
 pub use server::{ListenError, Server};
 pub use tls::{Tls, TlsError};
 

@@ -9,9 +9,9 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixSocket, UnixStream};
 
-use crate::caller::Caller;
+use crate::caller::{Caller, CallerId};
 use crate::log::is_news;
-use crate::tls::Tls;
+use crate::tls::{Admitted, Tls};
 
 /// The pause after a connection could not be accepted, as when the process has too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -109,23 +109,42 @@ impl Listener {
     }
 }
 
+/// A connection whose caller is known.
+pub(crate) struct Opened {
+    pub connection: Box<dyn Connection>,
+    pub caller: Caller,
+    /// Its certificates, if it has TLS.
+    pub admitted: Option<Admitted>,
+}
+
 impl Accepted {
-    /// Finds out who calls; `None` if the connection has failed.
-    pub(crate) async fn open(self) -> Option<(Box<dyn Connection>, Caller)> {
+    /// The caller, as far as it is known before a handshake.
+    pub(crate) fn caller(&self) -> Option<CallerId> {
         match self {
-            Self::Tcp(socket, from, tls) => {
+            Self::Tcp(_, from, _) => Some(CallerId::Address(from.ip())),
+            Self::Unix(socket) => Some(CallerId::User(socket.peer_cred().ok()?.uid())),
+        }
+    }
+
+    /// Finds out who calls; `None` if the connection has failed.
+    pub(crate) async fn open(self) -> Option<Opened> {
+        let (connection, caller, admitted): (Box<dyn Connection>, _, _) = match self {
+            Self::Tcp(socket, from, None) => {
                 socket.set_nodelay(true).ok()?;
-                let Some(tls) = tls else {
-                    return Some((Box::new(socket), Caller::Loopback(from)));
-                };
+                (Box::new(socket), Caller::Loopback(from), None)
+            }
+            Self::Tcp(socket, from, Some(tls)) => {
+                socket.set_nodelay(true).ok()?;
                 let to = socket.local_addr().ok()?;
-                let (connection, names) = tls.accept(socket, from).await?;
-                Some((Box::new(connection), Caller::Certified { from, to, names }))
+                let (connection, admitted) = tls.accept(socket, from).await?;
+                let names = admitted.names.clone();
+                (Box::new(connection), Caller::Certified { from, to, names }, Some(admitted))
             }
             Self::Unix(socket) => {
                 let process = socket.peer_cred().ok()?;
-                Some((Box::new(socket), Caller::Process { uid: process.uid(), pid: process.pid() }))
+                (Box::new(socket), Caller::Process { uid: process.uid(), pid: process.pid() }, None)
             }
-        }
+        };
+        Some(Opened { connection, caller, admitted })
     }
 }

@@ -144,10 +144,12 @@ impl Unread<'_> {
             Method::DeleteRange => self.unary(|it| g.delete_range(it, exchange)).await,
             Method::Txn => self.unary(|it| g.txn(it, exchange)).await,
             Method::Compact => self.unary(|it| g.compact(it, exchange)).await,
-            Method::Watch => self.streaming(|g, it| g.watch(it, requires_leader(head))),
+            Method::Watch => self.streaming(exchange, |g, it| {
+                g.watch(it, exchange.caller.id(), requires_leader(head))
+            }),
             Method::LeaseGrant => self.unary(|it| g.grant(it, exchange)).await,
             Method::LeaseRevoke => self.unary(|it| g.revoke(it, exchange)).await,
-            Method::LeaseKeepAlive => self.streaming(Gateway::keep_alive),
+            Method::LeaseKeepAlive => self.streaming(exchange, Gateway::keep_alive),
             Method::LeaseTimeToLive => self.unary(|it| g.time_to_live(it)).await,
             Method::LeaseLeases => self.unary(|it| g.leases(it)).await,
             Method::MemberList => {
@@ -168,7 +170,7 @@ impl Unread<'_> {
             Method::Unlock => self.unary(|it| g.unlock(it, exchange)).await,
             Method::Proclaim => self.unary(|it| g.proclaim(it, exchange)).await,
             Method::Leader => self.unary(|it| g.leader(it)).await,
-            Method::Observe => self.streaming(Gateway::observe),
+            Method::Observe => self.streaming(exchange, Gateway::observe),
             Method::Resign => self.unary(|it| g.resign(it, exchange)).await,
             Method::Check => Ok(grpc::encode(g.serving().await)),
         }
@@ -199,13 +201,14 @@ impl Unread<'_> {
 
     fn streaming<Q, R>(
         self,
+        exchange: &Exchange,
         handler: impl FnOnce(Arc<Gateway>, Messages<Q>) -> Messages<R>,
     ) -> Served
     where
         Q: Message + Default + FromJson + 'static,
         R: Message + ToJson + 'static,
     {
-        let permit = self.gateway.metrics.streams.take()?;
+        let permit = self.gateway.metrics.streams.take(exchange.caller.id())?;
         let requests = match self.codec {
             Codec::Grpc => grpc::decode_stream(self.body),
             Codec::Json => json::decode_stream(self.body),

@@ -5,15 +5,16 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
-use std::sync::Arc;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tonic::{Code, Status};
+use tonic::Code;
 
-use crate::status::TOO_MANY_REQUESTS;
+use crate::capped::Capped;
 
 /// The most open connections.
 const CONNECTIONS_MAX: usize = 8192;
+
+/// The files that the process needs besides its callers' connections.
+const OTHER_FILES: usize = 64;
 
 /// The most open streams, and requests that wait for a lock.
 const STREAMS_MAX: usize = 8192;
@@ -32,17 +33,12 @@ pub(crate) struct Metrics {
     pub connections: Capped,
     pub streams: Capped,
     pub watches: Capped,
-}
-
-/// A gauge with a cap. It counts the permits that have not been dropped.
-pub(crate) struct Capped {
-    permits: Arc<Semaphore>,
-    max: usize,
-    gauge: Gauge,
+    /// The gauges of those three.
+    open: [Gauge; 3],
 }
 
 impl Metrics {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(files_max: Option<u64>) -> Self {
         let mut registry = Registry::with_prefix("conclave_gateway");
         let histogram: fn() -> Histogram = || Histogram::new(exponential_buckets(0.0005, 2.0, 16));
         let (durations, failures) = (Family::new_with_constructor(histogram), Family::default());
@@ -52,15 +48,22 @@ impl Metrics {
         registry.register("ready", "Whether /readyz returns 200", ready.clone());
         let (help, expiry) = ("When the certificate expires, in Unix time", Family::default());
         registry.register("certificate_expiry_seconds", help, expiry.clone());
-        let mut capped = |name: &str, help: &str, max| {
+        let open = [
+            ("connections", "Open connections"),
+            ("streams", "Open streams, and waiters for locks"),
+            ("watches", "Open watches"),
+        ];
+        let open = open.map(|(name, help)| {
             let gauge = Gauge::default();
             registry.register(name, help, gauge.clone());
-            Capped { permits: Arc::new(Semaphore::new(max)), max, gauge }
-        };
-        let connections = capped("connections", "Open connections", CONNECTIONS_MAX);
-        let streams = capped("streams", "Open streams, and waiters for locks", STREAMS_MAX);
-        let watches = capped("watches", "Open watches", WATCHES_MAX);
-        Self { registry, durations, failures, ready, expiry, connections, streams, watches }
+            gauge
+        });
+        // Beyond the limit of open files, no caller could connect, whatever its share is.
+        let files = files_max.and_then(|it| usize::try_from(it).ok()).unwrap_or(usize::MAX);
+        let connections = CONNECTIONS_MAX.min(files - OTHER_FILES.min(files / 2));
+        let [connections, streams, watches] =
+            [connections, STREAMS_MAX, WATCHES_MAX].map(Capped::new);
+        Self { registry, durations, failures, ready, expiry, connections, streams, watches, open }
     }
 
     /// Counts a request, and its failure if it has one.
@@ -79,30 +82,15 @@ impl Metrics {
             self.expiry.get_or_create(&[("certificate", "gateway")]).set(seconds.cast_signed());
         }
         self.ready.set(is_ready.into());
-        for Capped { permits, max, gauge } in [&self.connections, &self.streams, &self.watches] {
-            gauge.set((max - permits.available_permits()) as i64);
+        for (gauge, capped) in
+            self.open.iter().zip([&self.connections, &self.streams, &self.watches])
+        {
+            gauge.set(capped.count() as i64);
         }
         let mut text = String::new();
         // Writing to a string does not fail.
         let _ = prometheus_client::encoding::text::encode(&mut text, &self.registry);
         text
-    }
-}
-
-impl Capped {
-    /// Waits until no permit is held.
-    pub(crate) async fn released(&self) {
-        // The semaphore is never closed.
-        let _ = self.permits.acquire_many(self.max as u32).await;
-    }
-
-    pub(crate) fn is_reached(&self) -> bool {
-        self.permits.available_permits() == 0
-    }
-
-    /// Counts one more, unless the cap is reached.
-    pub(crate) fn take(&self) -> Result<OwnedSemaphorePermit, Status> {
-        Arc::clone(&self.permits).try_acquire_owned().map_err(|_| TOO_MANY_REQUESTS.into())
     }
 }
 
@@ -113,7 +101,7 @@ mod tests {
 
     #[test]
     fn no_two_metrics_have_the_same_name() {
-        let metrics = Metrics::new();
+        let metrics = Metrics::new(None);
         // The text leaves out a family that has no series.
         metrics.record("Put", Instant::now(), Some(Code::Unavailable));
         let text = metrics.text(true, Some(UNIX_EPOCH));

@@ -107,13 +107,15 @@ async fn health(gateway: &Gateway, uri: &Uri) -> Response<Body> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::caller::CallerId;
     use crate::fixture::{Script, gateway};
 
     #[tokio::test]
     async fn a_gateway_without_a_free_connection_is_not_ready() {
         let gateway = gateway(&Script::default());
-        let mut held: Vec<_> =
-            std::iter::from_fn(|| gateway.metrics.connections.take().ok()).collect();
+        let mut held: Vec<_> = (0..)
+            .map_while(|uid| gateway.metrics.connections.take(CallerId::User(uid)).ok())
+            .collect();
         assert!(not_ready(&gateway).await.is_some_and(|reason| reason.contains("connections")));
         held.pop();
         assert_eq!(not_ready(&gateway).await, None);

@@ -20,10 +20,11 @@ use tokio::sync::Semaphore;
 use tonic::body::Body;
 
 use crate::authority::Lenient;
-use crate::caller::Caller;
+use crate::caller::{Caller, CallerId};
+use crate::capped::Permit;
 use crate::cluster::Cluster;
 use crate::gateway::{Gateway, Identity, Options};
-use crate::listener::{Connection, Listener};
+use crate::listener::{Accepted, Connection, Listener, Opened};
 use crate::log::is_news;
 use crate::probes;
 use crate::routes::{respond, respond_to_probe};
@@ -178,31 +179,45 @@ fn serve_clients<'a>(
 async fn accept_clients(gateway: &Arc<Gateway>, listener: &Listener) -> Infallible {
     loop {
         let accepted = listener.accept().await;
-        let Ok(permit) = gateway.metrics.connections.take() else {
-            if is_news("connections") {
-                tracing::warn!("a connection was closed because too many are open");
-            }
-            continue;
-        };
-        let gateway = Arc::clone(gateway);
-        tokio::spawn(async move {
-            let opened = tokio::select! {
-                opened = accepted.open() => opened,
-                () = gateway.stopping() => None,
-            };
-            if let Some((connection, caller)) = opened {
-                serve_connection(gateway, connection, Arc::new(caller)).await;
-            }
-            drop(permit);
-        });
+        if let Some(permit) = accepted.caller().and_then(|caller| count_connection(gateway, caller))
+        {
+            tokio::spawn(serve_client(Arc::clone(gateway), accepted, permit));
+        }
     }
+}
+
+async fn serve_client(gateway: Arc<Gateway>, accepted: Accepted, permit: Permit) {
+    let opened = tokio::select! {
+        opened = accepted.open() => opened,
+        () = gateway.stopping() => None,
+    };
+    let Some(Opened { connection, caller, admitted }) = opened else { return };
+    let Some(admitted) = admitted else {
+        return serve_connection(gateway, connection, Arc::new(caller)).await;
+    };
+    // From now on the connection counts for its certificate, since many callers may share an address, and one may have many.
+    drop(permit);
+    if let Some(_permit) = count_connection(&gateway, caller.id()) {
+        tokio::select! {
+            () = serve_connection(gateway, connection, Arc::new(caller)) => {}
+            () = admitted.distrusted() => {}
+        }
+    }
+}
+
+fn count_connection(gateway: &Gateway, caller: CallerId) -> Option<Permit> {
+    let permit = gateway.metrics.connections.take(caller.clone()).ok();
+    if permit.is_none() && is_news("connections") {
+        tracing::warn!(?caller, "a connection was closed because too many are open");
+    }
+    permit
 }
 
 async fn serve_probes(gateway: &Arc<Gateway>, listener: &Listener) -> Infallible {
     let permits = Arc::new(Semaphore::new(PROBES_MAX));
     loop {
         let opened = listener.accept().await.open().await;
-        let (Some((connection, _)), Ok(permit)) =
+        let (Some(Opened { connection, .. }), Ok(permit)) =
             (opened, Arc::clone(&permits).try_acquire_owned())
         else {
             continue;

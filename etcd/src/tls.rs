@@ -1,15 +1,16 @@
 //! Mutual TLS with X.509 certificates, as etcd's clients expect it.
 
-use parking_lot::Mutex;
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
+use rustls::server::danger::ClientCertVerifier;
 use rustls::{RootCertStore, ServerConfig};
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::net::TcpStream;
+use tokio::sync::watch;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use x509_cert::Certificate;
@@ -18,18 +19,24 @@ use x509_cert::ext::pkix::SubjectAltName;
 use x509_cert::ext::pkix::name::GeneralName;
 
 use crate::log::is_news;
+use crate::revocation::Revocations;
 
 /// The longest that a stranger holds a connection.
 const HANDSHAKE_TIME: Duration = Duration::from_secs(10);
 
+/// An open connection's certificate is checked again this often, since it may have expired.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(600);
+
 /// The gateway's certificate, and the authorities one of which must have signed each client's.
 /// Clones share them.
 #[derive(Clone)]
-pub struct Tls(Arc<Mutex<Loaded>>);
+pub struct Tls(watch::Sender<Loaded>);
 
 #[derive(Clone)]
 struct Loaded {
     acceptor: TlsAcceptor,
+    clients: Arc<dyn ClientCertVerifier>,
+    revocations: Arc<Revocations>,
     /// The time in which the gateway's chain is valid.
     valid: Range<SystemTime>,
 }
@@ -70,22 +77,34 @@ impl Tls {
         let mut config = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&rustls::version::TLS13])
             .and_then(|config| {
-                config.with_client_cert_verifier(clients).with_single_cert(chain, key)
+                config.with_client_cert_verifier(Arc::clone(&clients)).with_single_cert(chain, key)
             })
             .map_err(TlsError::Unusable)?;
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         let acceptor = TlsAcceptor::from(Arc::new(config));
-        Ok(Self(Arc::new(Mutex::new(Loaded { acceptor, valid }))))
+        Ok(Self(watch::Sender::new(Loaded {
+            acceptor,
+            clients,
+            revocations: Arc::default(),
+            valid,
+        })))
+    }
+
+    /// The same, which also refuses each client that shows one of these certificates.
+    #[must_use]
+    pub fn with_revocations(self, revocations: Revocations) -> Self {
+        self.0.send_modify(|loaded| loaded.revocations = Arc::new(revocations));
+        self
     }
 
     /// The time at which clients begin to refuse the gateway's certificate.
     pub(crate) fn expires(&self) -> SystemTime {
-        self.0.lock().valid.end
+        self.0.borrow().valid.end
     }
 
     /// Says that the gateway's chain is not valid now, if that is so.
     pub(crate) fn trouble(&self) -> Option<String> {
-        let (Range { start, end }, now) = (self.0.lock().valid.clone(), SystemTime::now());
+        let (Range { start, end }, now) = (self.0.borrow().valid.clone(), SystemTime::now());
         let (what, time) =
             if now < start { ("is valid only from", start) } else { ("expired at", end) };
         let time = humantime::format_rfc3339_seconds(time);
@@ -94,23 +113,25 @@ impl Tls {
         })
     }
 
-    /// Takes these certificates for all further connections.
+    /// Takes these certificates for all further connections, and ends the open ones of clients that they do not admit.
     pub fn replace(&self, next: &Self) {
-        let next = next.0.lock().clone();
-        *self.0.lock() = next;
+        let next = next.0.borrow().clone();
+        self.0.send_replace(next);
     }
 
-    /// Returns the connection and the names in the client's certificate, or logs why the handshake has failed.
+    /// Returns the connection and the client's certificates, or logs why the handshake has failed.
     pub(crate) async fn accept(
         &self,
         socket: TcpStream,
         from: SocketAddr,
-    ) -> Option<(TlsStream<TcpStream>, Vec<String>)> {
-        let handshake = self.0.lock().acceptor.accept(socket);
+    ) -> Option<(TlsStream<TcpStream>, Admitted)> {
+        let handshake = self.0.borrow().acceptor.accept(socket);
         match tokio::time::timeout(HANDSHAKE_TIME, handshake).await.ok()? {
             Ok(connection) => {
-                let names = names(connection.get_ref().1.peer_certificates()?.first()?);
-                Some((connection, names))
+                let chain = connection.get_ref().1.peer_certificates()?.to_vec();
+                let names = names(chain.first()?);
+                let mut admitted = Admitted { names, from, chain, loaded: self.0.subscribe() };
+                admitted.is_trusted().then_some((connection, admitted))
             }
             Err(error) => {
                 // Other errors are those of port scans and of a balancer's checks.
@@ -122,6 +143,48 @@ impl Tls {
                 None
             }
         }
+    }
+}
+
+/// The client of a connection whose handshake has succeeded.
+pub(crate) struct Admitted {
+    pub names: Vec<String>,
+    from: SocketAddr,
+    chain: Vec<CertificateDer<'static>>,
+    loaded: watch::Receiver<Loaded>,
+}
+
+impl Admitted {
+    /// Ends when the gateway no longer trusts this client.
+    pub(crate) async fn distrusted(mut self) {
+        loop {
+            if let Ok(Err(_)) = tokio::time::timeout(RECHECK_INTERVAL, self.loaded.changed()).await
+            {
+                // The gateway is stopping, so its certificates no longer change.
+                std::future::pending::<()>().await;
+            }
+            if !self.is_trusted() {
+                return;
+            }
+        }
+    }
+
+    /// Logs why not. A resumed handshake checks no certificate, so this checks all again.
+    fn is_trusted(&mut self) -> bool {
+        let Loaded { clients, revocations, .. } = self.loaded.borrow_and_update().clone();
+        let reason =
+            match clients.verify_client_cert(&self.chain[0], &self.chain[1..], UnixTime::now()) {
+                Err(error) => explain(&error),
+                Ok(_) if self.chain.iter().any(|it| revocations.may_contain(it)) => {
+                    "the client's certificate is revoked".to_owned()
+                }
+                Ok(_) => return true,
+            };
+        let sentence = format!("a connection of {:?} was closed: {reason}", self.names);
+        if is_news(&sentence) {
+            tracing::warn!(from = %self.from, "{sentence}");
+        }
+        false
     }
 }
 

@@ -1,6 +1,7 @@
 //! The gateway through curl: Conclave's own routes, locks by JSON, the Unix socket and the port for probes.
 
 use conclave_config::home::client_config::ClientHome;
+use conclave_tests::shell::Shell;
 use conclave_tests::{Cluster, Running, Setup, binaries, command, http, wait};
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -82,6 +83,87 @@ fn a_repeated_call_pays_once_and_writes_have_receipts() {
     assert_eq!(one.ask(CALL, &["-H", "Origin: null", "-d", PAY], 403)["error"], "forbidden");
     assert_eq!(one.get("blocks/1?limt=1", 400)["error"], "malformed");
     assert_eq!(one.get("receipts/1/999", 404)["error"], "not_found");
+}
+
+#[test]
+fn a_lookup_runs_nothing_and_calls_no_outcome_final_that_is_not() {
+    let cluster = with_bank();
+    let gateway = Gateway::start(&cluster, "gateway", &[]);
+    let look_up = |client, key| {
+        cluster.conclave(client, &["lookup", "bank", "--idempotency-key", key, "-w", "json"])
+    };
+    let call = |key, input| {
+        cluster.conclave(0, &["call", "bank", input, "--idempotency-key", key, "-w", "json"])
+    };
+    let route = |key| format!("applications/bank/lookup?idempotency_key={key}");
+    look_up(0, "a b").exits(2).says(&["may yet run", r#""error":"outcome_unknown""#]);
+    assert_eq!(gateway.get(&route("a+b"), 504)["error"], "outcome_unknown");
+    let first = call("a b", PAY).succeeds().json();
+    assert_eq!(first["repeated"], false, "the lookup has not used the key up");
+    for found in [look_up(0, "a b").succeeds().json(), gateway.get(&route("a+b"), 200)] {
+        assert_eq!((&found["position"], &found["reply"]), (&first["position"], &first["reply"]));
+    }
+    let receipt = gateway.get(&(route("a+b") + "&receipt=quick"), 200)["receipt"].to_string();
+    assert_eq!(gateway.post("/conclave/v1/verify", &receipt, 200)["height"], first["height"]);
+    look_up(1, "a b").exits(2);
+    let too_much = PAY.replace("30", "3000");
+    call("much", &too_much).exits(4);
+    look_up(0, "much").exits(4).says(&["the application refused"]);
+    assert_eq!(gateway.get(&route("much"), 422)["error"], "refused");
+    cluster.conclave(0, &["lookup", "bnak", "--idempotency-key", "a b"]).exits(3);
+    assert_eq!(
+        gateway.get(&route("a+b").replace("bank", "bnak"), 404)["error"],
+        "unknown_application"
+    );
+    cluster.owner(0, &["lookup", "bank", "--idempotency-key", "a b"]).exits(3).says(&["owner"]);
+}
+
+#[test]
+fn a_revoked_caller_is_refused_and_loses_its_open_watch() {
+    let cluster = Cluster::start_with(&Setup::raft());
+    let shell = Shell::new(cluster.scratch(""), "");
+    let authority = "openssl ca -config ca.conf -cert ca.pem -keyfile ca.pem";
+    shell.run(&format!(
+        r"new() {{ name=$1; shift; openssl req -x509 -newkey ed25519 -nodes -subj /CN=$name -keyout $name.pem -out $name.pem $@; }}
+        new ca; for name in server kept lost; do new $name -CA ca.pem -addext basicConstraints=CA:FALSE -addext subjectAltName=IP:127.0.0.1; done
+        printf '[ca]\ndefault_ca=c\n[c]\ndatabase=index\ndefault_md=default\ndefault_crl_days=9\n' >ca.conf; : >index
+        {authority} -gencrl -out list"
+    ));
+    let [server, trusted, list] =
+        ["server.pem", "ca.pem", "list"].map(|it| cluster.scratch(it).display().to_string());
+    let options = [
+        "--listen=127.0.0.1:0",
+        "--cert-file",
+        &server,
+        "--key-file",
+        &server,
+        "--trusted-ca-file",
+        &trusted,
+        "--client-crl-file",
+        &list,
+    ];
+    let gateway = Gateway::start(&cluster, "gateway", &options);
+    let url = gateway.process.output().split_whitespace().last().expect("a URL").to_owned();
+    let curl = |name, route, body| {
+        format!("curl -sfN --cacert ca.pem --cert {name}.pem {url}/v3/{route} -d '{body}'")
+    };
+    let [kept, mut lost] = ["kept", "lost"].map(|name| {
+        let watch = shell.spawn(
+            &curl(name, "watch", r#"{"create_request":{"key":"YQ=="}}"#),
+            cluster.scratch(name),
+        );
+        watch.prints("created");
+        watch
+    });
+    shell.run(&format!("{authority} -revoke lost.pem; {authority} -gencrl | openssl crl -outform DER -out next; mv next list"));
+    assert_ne!(lost.ends(), Some(0));
+    gateway.logs("certificate is revoked");
+    let put = |name| shell.attempt(&curl(name, "kv/put", r#"{"key":"YQ=="}"#)).code == 0;
+    assert_eq!(["lost", "kept"].map(put), [false, true]);
+    kept.prints("events");
+    shell.run("cp ca.pem list");
+    gateway.logs("not a certificate revocation list");
+    assert!(!put("lost"), "the earlier list stays in use");
 }
 
 #[test]

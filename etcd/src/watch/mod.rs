@@ -16,9 +16,10 @@ use std::collections::{HashMap, VecDeque};
 use std::future::{pending, poll_fn};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::OwnedSemaphorePermit;
 use tonic::Status;
 
+use crate::caller::CallerId;
+use crate::capped::Permit;
 use crate::cluster::{ClusterError, Pending, Watches};
 use crate::gateway::Gateway;
 use crate::grpc::Messages;
@@ -41,6 +42,7 @@ const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// The state of one gRPC stream.
 struct Session {
     gateway: Arc<Gateway>,
+    caller: CallerId,
     requests: Fuse<Messages<WatchRequest>>,
     source: Box<dyn Watches>,
     watches: HashMap<WatchId, Watch>,
@@ -63,7 +65,7 @@ struct Watch {
     no_delete: bool,
     prev_kv: bool,
     fragment: bool,
-    _permit: OwnedSemaphorePermit,
+    _permit: Permit,
 }
 
 impl Gateway {
@@ -72,6 +74,7 @@ impl Gateway {
     pub(crate) fn watch(
         self: Arc<Self>,
         requests: Messages<WatchRequest>,
+        caller: CallerId,
         requires_leader: bool,
     ) -> Messages<WatchResponse> {
         let session = Session {
@@ -87,6 +90,7 @@ impl Gateway {
             checking_leader: requires_leader.then(|| until_unreachable(Arc::clone(&self)).boxed()),
             outbox: VecDeque::new(),
             gateway: self,
+            caller,
         };
         let responses = stream::try_unfold(Box::new(session), |mut session| async move {
             session.next().await.map(|response| Some((response, session)))
@@ -148,7 +152,7 @@ impl Session {
         if range.is_empty() {
             return Err("mvcc: watcher range is empty".to_owned());
         }
-        let permit = self.gateway.metrics.watches.take().map_err(text)?;
+        let permit = self.gateway.metrics.watches.take(self.caller.clone()).map_err(text)?;
         let client_id = match request.watch_id {
             0 => self.unused_client_id(),
             id if id == NO_WATCH || self.by_client_id.contains_key(&id) => {

@@ -19,7 +19,11 @@ impl Client {
         let (requests, mut received) = mpsc::unbounded_channel();
         let received = stream::poll_fn(move |context| received.poll_recv(context));
         let received = received.map(|request| Ok(WatchRequest { request: Some(request) }));
-        Self { responses: gateway(&script).watch(received.boxed(), false), script, requests }
+        Self {
+            responses: gateway(&script).watch(received.boxed(), CallerId::User(0), false),
+            script,
+            requests,
+        }
     }
 
     /// The responses that are ready.

@@ -3,12 +3,12 @@
 use clap::Args;
 use conclave_config::ExitCode;
 use conclave_crypto::bare_lines;
-use conclave_etcd::{ListenError, Server, Tls, TlsError};
+use conclave_etcd::{ListenError, Revocations, Server, Tls, TlsError};
 use std::convert::Infallible;
 use std::fmt::Display;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::unix::fs::MetadataExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -41,6 +41,9 @@ pub(super) struct Listening {
     /// The authorities in PEM, one of which must have signed each client's certificate
     #[arg(long, value_name = "FILE", requires = "cert_file")]
     trusted_ca_file: Option<PathBuf>,
+    /// Lists of revoked certificates, in PEM or DER. Lists in the authorities' file count too
+    #[arg(long, value_name = "FILE", requires = "cert_file")]
+    client_crl_file: Option<PathBuf>,
 }
 
 /// A gateway that listens, and does not serve yet.
@@ -122,7 +125,9 @@ impl Listening {
 
     /// Links are followed, since Kubernetes and certbot renew a file by changing a link. A pipe can be read only once.
     fn stamps(&self) -> Stamps {
-        let paths = [&self.cert_file, &self.key_file, &self.trusted_ca_file].into_iter().flatten();
+        let paths = [&self.cert_file, &self.key_file, &self.trusted_ca_file, &self.client_crl_file]
+            .into_iter()
+            .flatten();
         let files = paths.map(|path| path.metadata().ok().filter(|file| file.is_file()));
         files.map(|file| file.map(|it| (it.ino(), it.ctime(), it.ctime_nsec()))).collect()
     }
@@ -130,29 +135,38 @@ impl Listening {
     async fn tls(&self) -> Result<Option<Tls>, Failure> {
         let files = (&self.cert_file, &self.key_file, &self.trusted_ca_file);
         let (Some(chain), Some(key), Some(authorities)) = files else { return Ok(None) };
-        let tls = Tls::new(
-            &read_pem("certificate", chain.clone()).await?,
-            &read_pem("key", key.clone()).await?,
-            &read_pem("list of authorities", authorities.clone()).await?,
-        );
-        tls.map(Some).map_err(|error| {
-            let file = match error {
-                TlsError::Certificate => chain,
-                TlsError::Key | TlsError::Unusable(_) => key,
-                TlsError::Authorities => authorities,
-            };
-            Failure::invalid(format!("cannot use {}: {error}", file.display()))
-        })
+        let unusable = |file: &Path, why: &dyn Display| {
+            Failure::invalid(format!("cannot use {}: {why}", file.display()))
+        };
+        let read =
+            async |what, path: &PathBuf| read_file(what, path.clone()).await.map(|it| as_pem(&it));
+        let trusted = read("list of authorities", authorities).await?;
+        let tls = Tls::new(&read("certificate", chain).await?, &read("key", key).await?, &trusted);
+        let tls = tls.map_err(|error| match error {
+            TlsError::Certificate => unusable(chain, &error),
+            TlsError::Key | TlsError::Unusable(_) => unusable(key, &error),
+            TlsError::Authorities => unusable(authorities, &error),
+        })?;
+        let mut revocations = Revocations::default();
+        revocations
+            .add_pem(&trusted)
+            .map_err(|_| unusable(authorities, &"it has a malformed revocation list"))?;
+        if let Some(path) = &self.client_crl_file {
+            let bytes = read_file("revocation list", path.clone()).await?;
+            revocations
+                .add_file(&bytes, &as_pem(&bytes))
+                .map_err(|error| unusable(path, &error))?;
+        }
+        Ok(Some(tls.with_revocations(revocations)))
     }
 }
 
 /// With a byte order mark or indented lines, a certificate of the file would be skipped in silence.
-async fn read_pem(what: &'static str, path: PathBuf) -> Result<Vec<u8>, Failure> {
-    let bytes = read_file(what, path).await?;
+fn as_pem(bytes: &[u8]) -> Vec<u8> {
     // The text around the certificates may be in any code page.
-    let text = conclave_config::text::decode(&bytes)
-        .unwrap_or_else(|_| String::from_utf8_lossy(&bytes).into_owned());
-    Ok(bare_lines(&text).into_bytes())
+    let text = conclave_config::text::decode(bytes)
+        .unwrap_or_else(|_| String::from_utf8_lossy(bytes).into_owned());
+    bare_lines(&text).into_bytes()
 }
 
 async fn bind_port(address: SocketAddr, tls: Option<Tls>) -> Result<Server, Failure> {

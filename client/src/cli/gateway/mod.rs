@@ -10,6 +10,7 @@ use clap::Args;
 use conclave_config::ExitCode;
 use conclave_config::program::memory;
 use conclave_etcd::{Identity, Options};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::io;
 use std::pin::pin;
 use std::time::Duration;
@@ -101,6 +102,7 @@ impl Gateway {
         // The warnings should come before the first write, but the gateway also starts while the cluster is down.
         let _ = tokio::time::timeout(STATUS_TIMEOUT, check).await;
         options.memory_limit = memory::limit();
+        options.open_files_max = raise_open_files_max();
         options.logs_writes = self.log_writes;
         options.stale_reads = self.stale_reads;
         options.own_routes = Some(Box::new(Api::new(&backend, self.allow_calls)));
@@ -150,6 +152,14 @@ pub(super) fn parse_origin(text: &str) -> Result<String, &'static str> {
         );
     }
     Ok(origin.trim_end_matches(usual_port).to_owned())
+}
+
+/// Raises the limit of open files as far as this process may, and returns it. The usual 1,024 are too few for the connections.
+fn raise_open_files_max() -> Option<u64> {
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    // The gateway works within any limit.
+    let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
+    getrlimit(Resource::Nofile).current
 }
 
 /// etcd's ids have 64 bits.
