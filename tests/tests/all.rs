@@ -61,6 +61,7 @@ mod switch;
 mod tendermint;
 mod tokens;
 mod traitors;
+mod unfinished;
 mod vectors;
 mod verify_page;
 mod view;

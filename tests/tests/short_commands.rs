@@ -114,3 +114,14 @@ fn each_put_of_a_copied_or_restored_home_executes_once() {
         assert_eq!(versions, Vec::from_iter(version + 1..=version + 13));
     }
 }
+
+#[test]
+fn a_gateway_writes_after_more_jobs_than_its_key_may_have_sessions() {
+    let cluster = Cluster::start_with(&Setup::raft());
+    let script = r#"cp -a net/client0 image; mkfifo input; conclave --home net/client0 gateway --socket socket --stop-on-eof <input & exec 3>input
+        put() { curl -sSf --retry 50 --retry-delay 1 $@ --unix-socket socket http://localhost/v3/kv/put -d '{"key":"YQ=="}'; }
+        put --retry-all-errors
+        seq 260 | xargs -P2 -I{} sh -c 'cp -a image net/job{} && conclave --home net/job{} --timeout 60s put jobs/{} 1'
+        put --retry 0; exec 3>&-; wait"#;
+    crate::sealed::sh(&cluster, script).succeeds();
+}

@@ -26,6 +26,7 @@ use conclave_config::home::node_config;
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::execution::kv::KeyValue;
 use conclave_crypto::SecretKey;
+use parking_lot::Mutex;
 use serde_json::{Map, Value};
 use std::future::Future;
 use std::path::{Path, PathBuf};
@@ -63,6 +64,9 @@ pub(super) struct Common {
     /// Words that say that the command's write is final; `None` if the answer is that nothing was written.
     #[arg(skip)]
     written: OnceLock<Option<String>>,
+    /// Words that say what the earlier requests of the command have changed.
+    #[arg(skip)]
+    done: Mutex<Option<String>>,
     /// Further fields for the JSON of a failure.
     #[arg(skip)]
     pub(super) details: OnceLock<Map<String, Value>>,
@@ -186,6 +190,12 @@ impl Common {
         self.written.get_or_init(|| Some("the request is final".to_owned()));
     }
 
+    /// Notes what a command of several requests has changed so far. [`Self::block_on`] puts this before any later failure or
+    /// interrupt, whose own words are true only of the last request.
+    pub(super) fn has_done(&self, words: String) {
+        *self.done.lock() = Some(words);
+    }
+
     /// Notes that the command has written nothing, so that an interrupt does not call the outcome unknown.
     pub(super) fn wrote_nothing(&self) {
         self.written.get_or_init(|| None);
@@ -204,12 +214,13 @@ impl Common {
         };
         let ended = self.until_interrupted(command);
         let ended = ended.and_then(|ended| ended.ok_or_else(interrupted));
-        ended.map_err(|failure| match self.written.get() {
-            Some(Some(words)) => {
-                let message = format!("{words}, but {}", failure.message);
-                Failure { message, ..failure }
-            }
-            Some(None) | None => failure,
+        ended.map_err(|failure| {
+            let message = match (self.written.get(), &*self.done.lock()) {
+                (Some(Some(words)), _) => format!("{words}, but {}", failure.message),
+                (_, Some(words)) => format!("{words}; then: {}", failure.message),
+                (Some(None) | None, None) => failure.message,
+            };
+            Failure { message, ..failure }
         })
     }
 

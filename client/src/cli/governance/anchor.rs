@@ -17,7 +17,7 @@ pub(crate) async fn run(common: &Common) -> Result<ExitCode, Failure> {
     let client = common.connect()?;
     require_proofs(client.genesis(), "anchors")?;
     common.if_interrupted("the anchors so far stay, and the command goes on from them");
-    let (lowest, added) = closing(&client, anchor(&client)).await?;
+    let (lowest, added) = closing(&client, anchor(&client, common)).await?;
     let lowest = lowest.0.max(1);
     match common.format(Format::Simple) {
         Format::Json => print_json(&json!({"lowest": lowest, "added": added}))?,
@@ -30,7 +30,7 @@ pub(crate) async fn run(common: &Common) -> Result<ExitCode, Failure> {
 }
 
 /// Returns the height of the lowest anchor, and by how many blocks this has lowered it.
-async fn anchor(client: &Client) -> Result<(Sequence, usize), Failure> {
+async fn anchor(client: &Client, common: &Common) -> Result<(Sequence, usize), Failure> {
     let mut least = check_cluster(client).await?;
     let (mut browser, mut added) = (Browser::open(client).await?, 0);
     // Each round but the last lowers the lowest anchor.
@@ -39,6 +39,7 @@ async fn anchor(client: &Client) -> Result<(Sequence, usize), Failure> {
         if let Some(first) = headers.first() {
             (lowest, added) = (first.height, added + headers.len() - 1);
             least = ask::send(client, &Operation::Anchor(headers)).await?.height;
+            common.has_done(format!("the blocks from {lowest} on are anchored now"));
         }
         match missing {
             Some(BrowseError::NotFound(why)) => warn(&why),

@@ -49,7 +49,7 @@ impl Recover {
         let client = common.connect()?;
         common.if_interrupted("the keys so far stay, and the same command goes on after them");
         let Tally { earlier, written, left_out, named } =
-            closing(&client, self.submit(&client, &digests)).await?;
+            closing(&client, self.submit(&client, &digests, common)).await?;
         if left_out > 0 {
             warn(&format!(
                 "left out {left_out} of the keys, which exist already, belong to a deployed application, or are plain under a seal, such as {}",
@@ -71,7 +71,12 @@ impl Recover {
         Ok(ExitCode::Ok)
     }
 
-    async fn submit(&self, client: &Client, digests: &StateDigests) -> Result<Tally, Failure> {
+    async fn submit(
+        &self,
+        client: &Client,
+        digests: &StateDigests,
+        common: &Common,
+    ) -> Result<Tally, Failure> {
         let overview = ask::overview(client).await?;
         ask::require_version(&overview, &Operation::Recover(RecoveryPart::default()))?;
         require_seals(client, digests, &self.file).await?;
@@ -89,6 +94,10 @@ impl Recover {
             match client.govern(&Operation::Recover(part.clone())).await.map(|it| it.reply) {
                 Ok(Reply::Recovered { left_out, .. }) => {
                     tally.add(&part, &left_out);
+                    let Tally { written, left_out, .. } = tally;
+                    common.has_done(format!(
+                        "keys recovered so far: {written}, and left out: {left_out}"
+                    ));
                     due = next;
                 }
                 Err(GovernError::Denied(Denial::OtherPart { state, next }))

@@ -2,8 +2,7 @@
 
 use clap::Args;
 use conclave_client_lib::client::Client;
-use conclave_client_lib::error::ClientError;
-use conclave_client_lib::text::insert_bytes;
+use conclave_client_lib::text::{escaped, insert_bytes, thousands};
 use conclave_config::ExitCode;
 use conclave_consensus::execution::kv::{Operation, OperationResult, Transaction, prefix_end};
 use serde_json::{Map, Value};
@@ -17,6 +16,9 @@ use crate::cli::output::{Failure, Format, Table, print, print_json};
 
 /// Keys that one transaction deletes.
 const KEYS_MAX: usize = 1000;
+
+/// The bytes that a transaction needs for each key besides the key itself.
+const KEY_OVERHEAD: usize = 16;
 
 /// Arguments of `delete`.
 #[derive(Debug, Args)]
@@ -40,7 +42,7 @@ impl Delete {
         let printed = !receipt.takes_stdout();
         let (count, height) = if self.prefix {
             common.if_interrupted("some keys may have been deleted; run the command again");
-            let deleted = receipt.closing(&client, delete_prefixed(&client, &key)).await?;
+            let deleted = receipt.closing(&client, delete_prefixed(&client, &key, common)).await?;
             common.written(deleted.1);
             deleted
         } else {
@@ -72,23 +74,33 @@ impl Delete {
 }
 
 /// Deletes all keys that start with `prefix`. Returns how many it deleted, and the height of the last answer.
-async fn delete_prefixed(client: &Client, prefix: &[u8]) -> Result<(u64, u64), ClientError> {
+async fn delete_prefixed(
+    client: &Client,
+    prefix: &[u8],
+    common: &Common,
+) -> Result<(u64, u64), Failure> {
     // The limit for the keys in one transaction. It is half of what a request may have, which leaves room for the
     // encoding of the operations.
     client.catch_up().await;
     let bytes_max = client.limits().request_bytes_max as usize / 2;
     let client = &client.clone().with_envelopes();
     let mut pages = Pages::new(client, prefix.to_vec(), prefix_end(prefix), None);
-    let (mut deleted, mut height) = (0, 0);
+    let (mut deleted, mut height, mut is_checked) = (0, 0, false);
     while let Some(page) = pages.next().await? {
         height = page.committed.height.0;
+        // One transaction is refused as a whole, so a small delete needs no check.
+        let bytes: usize = page.entries.iter().map(|entry| entry.key.len() + KEY_OVERHEAD).sum();
+        let is_large = pages.has_more() || page.entries.len() > KEYS_MAX || bytes >= bytes_max;
+        if is_large && !std::mem::replace(&mut is_checked, true) {
+            refuse_foreign_keys(client, prefix).await?;
+        }
         let mut keys = page.entries.into_iter().map(|entry| entry.key).peekable();
         while keys.peek().is_some() {
             let (mut transaction, mut bytes) = (Transaction::default(), 0);
             while let Some(key) = keys.next_if(|key| {
                 bytes == 0 || (bytes + key.len() < bytes_max && transaction.then.len() < KEYS_MAX)
             }) {
-                bytes += key.len() + 16;
+                bytes += key.len() + KEY_OVERHEAD;
                 transaction.then.push(Operation::Delete { key });
             }
             let committed = client.transact(&transaction).await?;
@@ -97,7 +109,26 @@ async fn delete_prefixed(client: &Client, prefix: &[u8]) -> Result<(u64, u64), C
             };
             deleted += committed.results.iter().filter(gone).count() as u64;
             height = committed.height.0;
+            common.has_done(format!("keys deleted so far: {}", thousands(deleted)));
         }
     }
     Ok((deleted, height))
+}
+
+/// Refuses a prefix that has a key after the client's own ones, which would be gone by the time that the cluster refuses it.
+async fn refuse_foreign_keys(client: &Client, prefix: &[u8]) -> Result<(), Failure> {
+    client.learn_prefix().await?;
+    let own = client.prefix();
+    let Some(after) =
+        prefix_end(own).filter(|_| own.len() > prefix.len() && own.starts_with(prefix))
+    else {
+        return Ok(());
+    };
+    let (foreign, ..) = client.range(&after, prefix_end(prefix).as_deref(), 1).await?;
+    let Some(foreign) = foreign.first() else { return Ok(()) };
+    let (own, key) = (escaped(own, 80), escaped(&foreign.key, 80));
+    let why = format!(
+        "nothing was deleted, because this client may write only under {own}, and the prefix also has the key {key}"
+    );
+    Err(Failure::new(ExitCode::Refused, why))
 }

@@ -34,6 +34,11 @@ impl<'a> Pages<'a> {
         Self { client, from: Some(from), to, left: limit, in_one_answer: false }
     }
 
+    /// Whether another page follows.
+    pub(crate) fn has_more(&self) -> bool {
+        self.from.is_some()
+    }
+
     /// The next page; `None` after the last one. Even an empty range has one page.
     pub(crate) async fn next(&mut self) -> Result<Option<Page>, ClientError> {
         let Some(from) = self.from.take() else { return Ok(None) };

@@ -157,6 +157,9 @@ impl Renew {
         let present = client.generation(prefix.as_bytes()).await?;
         if present.as_ref().is_some_and(|it| it.recipients().ne(draft.recipients())) {
             renewed.push(apply(client, &draft, self.dry_run, common).await?);
+            if !self.dry_run {
+                common.has_done(format!("seals renewed so far: {}", renewed.len()));
+            }
         }
         let is_replaced = |it: &&Recipient| {
             seals.has_replaced(it) || !overview.is_owner_in(it.owner, &it.organization)
