@@ -12,6 +12,9 @@ use crate::cli::output::Failure;
 /// timeout, a shutdown, and an IO error.
 const PASSING: [&str; 8] = ["08", "25006", "25P03", "40", "53", "55P03", "57", "58"];
 
+/// The SQLSTATE codes of a prepared statement that is missing, or exists already.
+const OF_ANOTHER_SESSION: [&str; 2] = ["26000", "42P05"];
+
 pub(super) enum Error {
     Outage(Failure),
     Fatal(Failure),
@@ -26,6 +29,23 @@ impl Error {
         Self::refused("the ledger went back, as after a restore from backups, so the table may have writes that were lost; save what you need of it, and run the mirror once with --reload".to_owned())
     }
 
+    pub(super) fn pooled() -> Self {
+        Self::refused("a connection pooler gives the mirror's session to others between transactions; connect to PostgreSQL itself, or use the pooler's session mode".to_owned())
+    }
+
+    /// Both failures as one, which passes if either may.
+    pub(super) fn and(self, other: Self) -> Self {
+        let passes = [&self, &other].iter().any(|it| matches!(it, Self::Outage(_)));
+        let (
+            Self::Outage(mut first) | Self::Fatal(mut first),
+            Self::Outage(second) | Self::Fatal(second),
+        ) = (self, other);
+        if !first.message.contains(&second.message) {
+            first.message += &format!("; {}", second.message);
+        }
+        Self::new(passes, first)
+    }
+
     fn new(passes: bool, failure: Failure) -> Self {
         if passes { Self::Outage(failure) } else { Self::Fatal(failure) }
     }
@@ -33,6 +53,9 @@ impl Error {
 
 impl From<tokio_postgres::Error> for Error {
     fn from(error: tokio_postgres::Error) -> Self {
+        if error.code().is_some_and(|state| OF_ANOTHER_SESSION.contains(&state.code())) {
+            return Self::pooled();
+        }
         let why = match (error.as_db_error(), error.source()) {
             (Some(refusal), _) => refusal.message().to_owned(),
             (None, Some(cause)) => format!("{error}: {cause}"),

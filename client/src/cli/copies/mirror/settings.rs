@@ -1,5 +1,5 @@
-//! Finds the settings of a connection where `psql` does: in the URL, then in the environment, then in the user's files. The
-//! driver knows neither the last two nor the options for certificates.
+//! Finds the settings of a connection where `psql` does: in the URL or the keywords, then in the service file, then in the
+//! environment, then in the user's other files. The driver knows only the first, and not all of libpq's settings.
 
 use percent_encoding::percent_decode_str;
 use std::collections::BTreeMap;
@@ -9,88 +9,125 @@ use std::path::Path;
 
 use crate::cli::output::warn;
 
-const VARIABLES: [(&str, &str); 23] = [
-    ("application_name", "PGAPPNAME"),
-    ("channel_binding", "PGCHANNELBINDING"),
-    ("connect_timeout", "PGCONNECT_TIMEOUT"),
-    ("dbname", "PGDATABASE"),
-    ("host", "PGHOST"),
-    ("hostaddr", "PGHOSTADDR"),
-    ("options", "PGOPTIONS"),
-    ("passfile", "PGPASSFILE"),
-    ("password", "PGPASSWORD"),
-    ("port", "PGPORT"),
-    ("sslcert", "PGSSLCERT"),
-    ("sslkey", "PGSSLKEY"),
-    ("sslmode", "PGSSLMODE"),
-    ("sslrootcert", "PGSSLROOTCERT"),
-    ("target_session_attrs", "PGTARGETSESSIONATTRS"),
-    ("user", "PGUSER"),
-    // The driver refuses these, which is better than ignoring them.
-    ("require_auth", "PGREQUIREAUTH"),
-    ("service", "PGSERVICE"),
-    ("sslcrl", "PGSSLCRL"),
-    ("sslcrldir", "PGSSLCRLDIR"),
-    ("requiressl", "PGREQUIRESSL"),
-    ("gssencmode", "PGGSSENCMODE"),
-    ("ssl_min_protocol_version", "PGSSLMINPROTOCOLVERSION"),
+/// What becomes of a setting.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Use {
+    /// The driver takes it.
+    Driver,
+    /// The mirror acts on it, or does what it asks in any case.
+    Own,
+    /// As `Own` for these values. Any other would demand what the mirror cannot do, and is refused.
+    Only(&'static [&'static str]),
+}
+
+/// libpq's settings with their variables.
+const SETTINGS: [(&str, &str, Use); 42] = [
+    ("application_name", "PGAPPNAME", Use::Driver),
+    ("channel_binding", "PGCHANNELBINDING", Use::Driver),
+    // The mirror shows no text of the server's but its errors.
+    ("client_encoding", "", Use::Own),
+    ("connect_timeout", "PGCONNECT_TIMEOUT", Use::Driver),
+    ("dbname", "PGDATABASE", Use::Driver),
+    ("fallback_application_name", "", Use::Own),
+    ("gssdelegation", "", Use::Own),
+    ("gssencmode", "PGGSSENCMODE", Use::Only(&["disable", "prefer"])),
+    ("gsslib", "", Use::Own),
+    ("host", "PGHOST", Use::Driver),
+    ("hostaddr", "PGHOSTADDR", Use::Driver),
+    ("keepalives", "", Use::Driver),
+    ("keepalives_count", "", Use::Own),
+    ("keepalives_idle", "", Use::Driver),
+    ("keepalives_interval", "", Use::Driver),
+    ("keepalives_retries", "", Use::Driver),
+    ("krbsrvname", "", Use::Own),
+    // Only one server takes writes, so their order does not matter.
+    ("load_balance_hosts", "", Use::Own),
+    ("options", "PGOPTIONS", Use::Driver),
+    ("passfile", "PGPASSFILE", Use::Own),
+    ("password", "PGPASSWORD", Use::Driver),
+    ("port", "PGPORT", Use::Driver),
+    ("require_auth", "PGREQUIREAUTH", Use::Only(&[])),
+    ("requirepeer", "PGREQUIREPEER", Use::Only(&[])),
+    ("requiressl", "PGREQUIRESSL", Use::Only(&["0", "1"])),
+    ("service", "PGSERVICE", Use::Own),
+    ("ssl", "", Use::Only(&["true"])),
+    ("ssl_max_protocol_version", "PGSSLMAXPROTOCOLVERSION", Use::Own),
+    ("ssl_min_protocol_version", "PGSSLMINPROTOCOLVERSION", Use::Own),
+    ("sslcert", "PGSSLCERT", Use::Own),
+    ("sslcertmode", "PGSSLCERTMODE", Use::Only(&["disable", "allow"])),
+    ("sslcompression", "", Use::Own),
+    ("sslcrl", "PGSSLCRL", Use::Own),
+    ("sslcrldir", "PGSSLCRLDIR", Use::Only(&[])),
+    ("sslkey", "PGSSLKEY", Use::Own),
+    (
+        "sslmode",
+        "PGSSLMODE",
+        Use::Only(&["disable", "allow", "prefer", "require", "verify-ca", "verify-full"]),
+    ),
+    ("sslnegotiation", "PGSSLNEGOTIATION", Use::Driver),
+    ("sslrootcert", "PGSSLROOTCERT", Use::Own),
+    ("sslsni", "PGSSLSNI", Use::Own),
+    ("target_session_attrs", "PGTARGETSESSIONATTRS", Use::Only(&["any", "primary", "read-write"])),
+    ("tcp_user_timeout", "", Use::Driver),
+    ("user", "PGUSER", Use::Driver),
 ];
 
 /// The settings that name files, with their usual places in the user's home directory.
-const FILES: [(&str, &str); 4] = [
+const FILES: [(&str, &str); 5] = [
     ("passfile", ".pgpass"),
     ("sslcert", ".postgresql/postgresql.crt"),
+    ("sslcrl", ".postgresql/root.crl"),
     ("sslkey", ".postgresql/postgresql.key"),
     ("sslrootcert", ".postgresql/root.crt"),
 ];
 
 /// With these, a server that has vanished is noticed within half a minute.
-const DEFAULTS: [(&str, &str); 6] = [
+const DEFAULTS: [(&str, &str); 5] = [
     ("application_name", "conclave mirror"),
     ("connect_timeout", "10"),
     ("keepalives_idle", "10"),
     ("keepalives_interval", "5"),
-    ("port", "5432"),
     ("tcp_user_timeout", "30000"),
 ];
 
-/// Those of the refused settings that demand nothing which a connection lacks.
-const MET: [(&str, &str); 3] =
-    [("gssencmode", "disable"), ("gssencmode", "prefer"), ("ssl_min_protocol_version", "TLSv1.2")];
-
-/// Where Linux distributions put the server's socket.
+/// Where Linux distributions put the server's socket, and the service file of all users.
 const SOCKETS: &str = "/var/run/postgresql";
+const SYSTEM_DIRECTORIES: [&str; 2] = ["/etc/postgresql-common", "/etc/sysconfig/pgsql"];
 
 /// The settings by their names in libpq. They include the password, so no message quotes them.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Settings(BTreeMap<String, String>);
 
 impl Settings {
     pub(super) fn new(
-        url: &str,
+        given: &str,
         variable: impl Fn(&str) -> Option<String>,
     ) -> Result<Self, String> {
-        let mut settings = Self::of_url(url).ok_or("--to is not a URL like postgresql://USER@HOST:PORT/DATABASE?sslmode=verify-full; in a password, write @ as %40, / as %2F and ? as %3F")?;
-        for (key, name) in VARIABLES.into_iter().chain([("user", "USER")]) {
+        let parsed =
+            if given.contains("://") { Self::of_url(given) } else { Self::of_keywords(given) };
+        let mut settings = parsed.ok_or("--to is not a URL like postgresql://USER@HOST:PORT/DATABASE?sslmode=verify-full, nor keywords like 'host=db user=analyst'; in a URL's password, write @ as %40, / as %2F and ? as %3F")?;
+        settings.translate();
+        settings.supply("service", variable("PGSERVICE"));
+        if let Some(name) = settings.get("service") {
+            service(name, &variable)?
+                .into_iter()
+                .for_each(|(key, value)| settings.supply(&key, Some(value)));
+            settings.translate();
+        }
+        for (key, name, _) in SETTINGS.into_iter().filter(|(_, name, _)| !name.is_empty()) {
             settings.supply(key, variable(name));
         }
-        for (key, file) in FILES.into_iter().chain([("sslcrl", ".postgresql/root.crl")]) {
-            settings.supply(
-                key,
-                variable("HOME")
-                    .map(|home| format!("{home}/{file}"))
-                    .filter(|it| Path::new(it).exists()),
-            );
+        settings.translate();
+        settings.check()?;
+        settings.supply("user", variable("USER"));
+        for (key, file) in FILES {
+            let path = variable("HOME").map(|home| format!("{home}/{file}"));
+            settings.supply(key, path.filter(|it| Path::new(it).exists()));
         }
-        settings.0.retain(|key, value| !MET.contains(&(key, value)));
         for (key, value) in DEFAULTS {
             settings.supply(key, Some(value.to_owned()));
         }
-        settings.supply("host", Some(settings.get("hostaddr").unwrap_or(SOCKETS).to_owned()));
         settings.supply("dbname", settings.0.get("user").cloned());
-        if settings.get("password").is_none() {
-            settings.supply("password", settings.stored_password());
-        }
         Ok(settings)
     }
 
@@ -98,16 +135,97 @@ impl Settings {
         self.0.get(key).map(String::as_str)
     }
 
+    pub(super) fn ssl_mode(&self) -> &str {
+        let usual =
+            if self.get("sslrootcert") == Some("system") { "verify-full" } else { "prefer" };
+        self.get("sslmode").unwrap_or(usual)
+    }
+
+    /// The settings for each of the servers, with its own password.
+    pub(super) fn servers(&self) -> Result<Vec<Self>, String> {
+        let lists = ["host", "hostaddr", "port"]
+            .map(|key| (key, Vec::from_iter(self.get(key).iter().flat_map(|it| it.split(',')))));
+        let count = lists[0].1.len().max(lists[1].1.len()).max(1);
+        if let Some((key, _)) = lists
+            .iter()
+            .find(|(key, it)| ![0, count].contains(&it.len()) && (*key, it.len()) != ("port", 1))
+        {
+            return Err(format!("{key} does not have one entry for each of the {count} servers"));
+        }
+        let server = |index: usize| {
+            let mut server = self.clone();
+            for (key, list) in &lists {
+                server.0.remove(*key);
+                server.supply(key, list.get(index).or(list.first()).map(|it| it.trim().to_owned()));
+            }
+            server.supply("host", Some(server.get("hostaddr").unwrap_or(SOCKETS).to_owned()));
+            server.supply("port", Some("5432".to_owned()));
+            if server.get("password").is_none() {
+                server.supply("password", server.stored_password());
+            }
+            server
+        };
+        Ok((0..count).map(server).collect())
+    }
+
+    /// Whether this one server is reached at a Unix socket.
+    pub(super) fn is_socket(&self) -> bool {
+        self.get("hostaddr").is_none() && self.get("host").is_some_and(|it| it.starts_with('/'))
+    }
+
     /// The settings that are left to the driver, in its syntax.
     pub(super) fn for_driver(&self) -> String {
-        let left = self
-            .0
-            .iter()
-            .filter(|(key, _)| *key != "sslmode" && FILES.iter().all(|(file, _)| file != key));
+        let left = self.0.iter().filter(|(key, _)| use_of(key) == Some(Use::Driver));
         left.map(|(key, value)| {
             format!("{key}='{}' ", value.replace('\\', r"\\").replace('\'', r"\'"))
         })
         .collect()
+    }
+
+    /// Gives the settings that have two names their other one.
+    fn translate(&mut self) {
+        if self.get("ssl").is_some() || self.get("requiressl") == Some("1") {
+            self.supply("sslmode", Some("require".to_owned()));
+        }
+        self.supply("keepalives_retries", self.0.get("keepalives_count").cloned());
+    }
+
+    fn check(&self) -> Result<(), String> {
+        self.0.iter().try_for_each(|(key, value)| match use_of(key) {
+            None | Some(Use::Only([])) => {
+                Err(format!("the mirror does not support PostgreSQL's setting {key}"))
+            }
+            Some(Use::Only(values)) if !values.contains(&value.as_str()) => Err(format!(
+                "the mirror supports PostgreSQL's setting {key} only with one of these values: {}",
+                values.join(", ")
+            )),
+            Some(_) => Ok(()),
+        })
+    }
+
+    /// Reads `host=db password='it\'s'`. The last value of a keyword counts.
+    fn of_keywords(mut text: &str) -> Option<Self> {
+        let mut settings = Self::default();
+        while !text.trim().is_empty() || settings.0.is_empty() {
+            let (key, rest) = text.split_once('=')?;
+            let (key, rest) = (Some(key.trim()).filter(|it| is_keyword(it))?, rest.trim_start());
+            let is_quoted = rest.starts_with('\'');
+            let (mut characters, mut value) =
+                (rest[usize::from(is_quoted)..].chars(), String::new());
+            loop {
+                match characters.next() {
+                    Some('\\') => value.extend(characters.next()),
+                    Some('\'') if is_quoted => break,
+                    Some(other) if is_quoted || !other.is_whitespace() => value.push(other),
+                    None if is_quoted => return None,
+                    Some(_) | None => break,
+                }
+            }
+            settings.0.insert(key.to_owned(), value);
+            text = characters.as_str();
+        }
+        settings.0.retain(|_, value| !value.is_empty());
+        Some(settings)
     }
 
     fn of_url(url: &str) -> Option<Self> {
@@ -130,8 +248,7 @@ impl Settings {
             query.rsplit('&').filter(|it| !it.is_empty()).map(|it| it.split_once('=')).collect();
         let mut settings = Self::default();
         for (key, value) in options?.into_iter().chain(parts) {
-            // The driver skips blanks, and would take an `sslmode` that is not found here.
-            key.bytes().all(|it| it.is_ascii_lowercase() || it == b'_').then_some(())?;
+            is_keyword(key).then_some(())?;
             settings.supply(key, Some(percent_decode_str(value).decode_utf8().ok()?.into_owned()));
         }
         Some(settings)
@@ -144,7 +261,7 @@ impl Settings {
         }
     }
 
-    /// The password of the first line `HOST:PORT:DATABASE:USER:PASSWORD` that fits the first server.
+    /// The password of the first line `HOST:PORT:DATABASE:USER:PASSWORD` that fits this one server.
     fn stored_password(&self) -> Option<String> {
         let path = self.get("passfile")?;
         if fs::metadata(path).ok()?.permissions().mode() & 0o077 != 0 {
@@ -153,15 +270,61 @@ impl Settings {
             ));
             return None;
         }
-        let wanted = ["host", "port", "dbname", "user"]
-            .map(|key| split(self.get(key).unwrap_or_default(), ',').0);
+        let wanted =
+            ["host", "port", "dbname", "user"].map(|key| self.get(key).unwrap_or_default());
         let wanted = wanted.map(|it| if it == SOCKETS { "localhost" } else { it });
-        let text = conclave_config::text::decode(&fs::read(path).ok()?).ok()?;
         let fits = |fields: &Vec<String>| {
             fields.iter().zip(wanted).all(|(field, it)| field == "*" || field == it)
         };
-        text.lines().map(fields).filter(fits).find_map(|fields| fields.into_iter().nth(4))
+        read_text(path)?
+            .lines()
+            .map(fields)
+            .filter(fits)
+            .find_map(|fields| fields.into_iter().nth(4))
     }
+}
+
+fn use_of(key: &str) -> Option<Use> {
+    SETTINGS.iter().find(|(name, ..)| *name == key).map(|(.., it)| *it)
+}
+
+fn is_keyword(text: &str) -> bool {
+    text.bytes().all(|it| it.is_ascii_lowercase() || it == b'_')
+}
+
+/// The settings of a service, from the user's file or else the system's.
+fn service(
+    name: &str,
+    variable: &impl Fn(&str) -> Option<String>,
+) -> Result<Vec<(String, String)>, String> {
+    let own = variable("PGSERVICEFILE").or_else(|| Some(variable("HOME")? + "/.pg_service.conf"));
+    let directories = variable("PGSYSCONFDIR")
+        .map_or(SYSTEM_DIRECTORIES.map(str::to_owned).into(), |it| vec![it]);
+    let paths = Vec::from_iter(
+        own.into_iter().chain(directories.into_iter().map(|it| it + "/pg_service.conf")),
+    );
+    for path in &paths {
+        let text = read_text(path).unwrap_or_default();
+        let mut lines =
+            text.lines().map(str::trim).filter(|it| !it.is_empty() && !it.starts_with('#'));
+        if lines.any(|line| line == format!("[{name}]")) {
+            let setting = |line: &str| {
+                let (key, value) =
+                    line.split_once('=').filter(|(key, _)| is_keyword(key.trim()))?;
+                Some((key.trim().to_owned(), value.trim().to_owned()))
+            };
+            let settings: Option<Vec<_>> =
+                lines.take_while(|it| !it.starts_with('[')).map(setting).collect();
+            return settings.ok_or_else(|| {
+                format!("the service {name} in {path} has a line that is not NAME=VALUE")
+            });
+        }
+    }
+    Err(format!("the service {name} is in none of these files: {}", paths.join(", ")))
+}
+
+fn read_text(path: &str) -> Option<String> {
+    conclave_config::text::decode(&fs::read(path).ok()?).ok()
 }
 
 fn split(text: &str, separator: char) -> (&str, &str) {
@@ -204,7 +367,8 @@ mod tests {
         let settings = Settings::new("postgres://a%40b@[::1]/d?sslmode=verify-ca", |name| {
             variables.get(name).map(ToString::to_string)
         });
-        let config: tokio_postgres::Config = settings.unwrap().for_driver().parse().unwrap();
+        let config: tokio_postgres::Config =
+            settings.unwrap().servers().unwrap()[0].for_driver().parse().unwrap();
         assert_eq!(
             (config.get_user(), config.get_ports(), config.get_password()),
             (Some("a@b"), &[6][..], Some(&b"it's:\\"[..]))
@@ -216,6 +380,39 @@ mod tests {
             "postgres://db? sslmode=require",
         ] {
             assert!(Settings::new(url, |_| None).is_err(), "{url}");
+        }
+    }
+
+    #[test]
+    fn keywords_come_before_a_service_and_that_before_the_environment() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        fs::write(&file, "[other]\nuser=x\n# ours\n[reports]\nhost=a,b\nuser=y\nrequiressl=1\n[last]\ndbname=z\n").unwrap();
+        let variables = [
+            ("PGSERVICEFILE", file.path().to_str().unwrap()),
+            ("PGHOST", "c"),
+            ("PGSSLMODE", "disable"),
+        ];
+        let new = |given| {
+            Settings::new(given, |name| {
+                BTreeMap::from(variables).get(name).map(ToString::to_string)
+            })
+        };
+        let servers = new(r"service = reports user='it\'s me' client_encoding=LATIN1")
+            .unwrap()
+            .servers()
+            .unwrap();
+        let found = ["host", "user", "dbname", "sslmode"].map(|key| servers[1].get(key).unwrap());
+        assert_eq!(found, ["b", "it's me", "it's me", "require"]);
+        for (given, named) in [
+            ("service=missing", "missing"),
+            ("requirepeer=postgres", "requirepeer"),
+            ("target_session_attrs=standby", "primary"),
+            ("password=two words", "keywords"),
+        ] {
+            assert!(
+                new(given).is_err_and(|why| why.contains(named) && !why.contains("two")),
+                "{given}"
+            );
         }
     }
 }
