@@ -6,6 +6,7 @@ use conclave_consensus::clients::sealing::Keyring;
 use conclave_consensus::execution::governance::extended::Operation;
 use conclave_consensus::execution::kv::HasEntries;
 use conclave_consensus::execution::kv::call::{Entry, Event};
+use conclave_crypto::Digest;
 use conclave_crypto::envelope::{Envelope, Opening, is_marked};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -55,6 +56,31 @@ impl Client {
             .verify(self.genesis(), &[])
             .map_err(|_| ClientError::Invalid(overwritten.into()))?;
         Ok(disclosure)
+    }
+
+    /// Decrypts the values that a client [with envelopes](Self::with_envelopes) has read, as far as this client can.
+    ///
+    /// # Errors
+    /// If the cluster cannot be asked for a secret.
+    pub async fn open_values<T: HasEntries + ?Sized>(
+        &self,
+        read: &mut T,
+    ) -> Result<(), ClientError> {
+        self.open_result(read, true, Instant::now()).await
+    }
+
+    /// A digest that changes whenever a change of a seal, or a new key in the home, changes what this client can decrypt. It
+    /// reveals no secret, and needs no read while the seals stay the same.
+    ///
+    /// # Errors
+    /// As [`Self::transact`].
+    pub async fn secrets_digest(&self) -> Result<Digest, ClientError> {
+        let called = Instant::now();
+        self.seal_state().reload_if_due();
+        self.confirm_list(called).await?;
+        self.fetch(|keyring, _| keyring.missing_of_any_seal(), self.seal_consistency(), called)
+            .await?;
+        Ok(self.seal_state().keyring.read().secrets_digest())
     }
 
     /// Decrypts as much of a result as possible. If the secrets cannot be fetched, a read fails. A write has already taken

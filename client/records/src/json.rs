@@ -6,6 +6,7 @@
 
 use conclave_client_lib::text::{from_base64, shown};
 use conclave_config::saved_seal::SavedSeal;
+use conclave_consensus::clients::sealing::inputs::{has_opened, open_all};
 use serde::Deserialize;
 use serde::de::{Deserializer, IgnoredAny};
 use serde_json::value::RawValue;
@@ -290,8 +291,7 @@ struct JsonRecord<'a> {
     #[serde(borrow, default, deserialize_with = "raw")]
     value: Option<&'a RawValue>,
     value_base64: Option<String>,
-    #[serde(rename = "create_revision")]
-    _create_revision: Option<IgnoredAny>,
+    create_revision: Option<IgnoredAny>,
     mod_revision: Option<IgnoredAny>,
     #[serde(rename = "revision")]
     _revision: Option<IgnoredAny>,
@@ -415,6 +415,11 @@ fn found(line: u64, text: &str) -> Result<ParsedRecord, String> {
         _ => return Err("expected exactly one of value and value_base64".into()),
     };
     let (is_entry, is_sealed) = (parsed.mod_revision.is_some(), parsed.sealed == Some(true));
+    // `get` prints a value as it is, whereas `export` adds the plaintext to each input that it opens.
+    let is_opened = is_sealed && is_entry && parsed.create_revision.is_none();
+    let opened = str::from_utf8(&value).ok().filter(|it| is_opened && has_opened(it));
+    let value =
+        opened.and_then(|it| open_all(it, &mut |_| None).ok()).map_or(value, String::into_bytes);
     let note = parsed.lease.map(|_| etcd::LOSES_LEASE.to_owned());
     Ok(ParsedRecord {
         earlier,

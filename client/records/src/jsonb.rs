@@ -1,6 +1,7 @@
-//! Tells which texts PostgreSQL takes as `jsonb`. One that it refused would fail a whole transaction.
+//! Fits JSON to PostgreSQL's `jsonb`. A text that it refused would fail a whole transaction.
 
 use serde::de::IgnoredAny;
+use std::borrow::Cow;
 
 /// PostgreSQL parses recursively, and its stack may be as small as 100 kB.
 const DEPTH_MAX: usize = 128;
@@ -9,45 +10,83 @@ const DEPTH_MAX: usize = 128;
 /// could become too large to be read or dumped.
 const DIGITS_MAX: usize = 400;
 
+/// The bytes of an escape such as `\u00e9`.
+const ESCAPE_BYTES: usize = 6;
+
 /// Whether the text is JSON that `jsonb` holds.
 #[must_use]
 pub fn fits(text: &str) -> bool {
-    if serde_json::from_str::<IgnoredAny>(text).is_err() {
-        return false;
-    }
-    let (mut rest, mut depth) = (text, 0);
-    while let Some(first) = rest.bytes().next() {
-        let length = match first {
-            b'"' => string(rest),
+    matches!(fitted(text), Some(Cow::Borrowed(_)))
+}
+
+/// The JSON with `null` for each number or nested part that `jsonb` cannot hold, and U+FFFD for each such character. It is
+/// borrowed if nothing had to change, and `None` if the text is not JSON.
+#[must_use]
+pub fn fitted(text: &str) -> Option<Cow<'_, str>> {
+    serde_json::from_str::<IgnoredAny>(text).ok()?;
+    let (mut fitted, mut copied, mut at, mut depth) = (String::new(), 0, 0, 0);
+    while let Some(first) = text.as_bytes().get(at) {
+        let rest = &text[at..];
+        let (length, fits) = match first {
+            b'"' => (value_length(rest), true),
             b'-' | b'0'..=b'9' => number(rest),
-            b'[' | b'{' => {
-                depth += 1;
-                (depth <= DEPTH_MAX).then_some(1)
+            b'[' | b'{' if depth == DEPTH_MAX => (value_length(rest), false),
+            _ => {
+                depth =
+                    depth + usize::from(b"[{".contains(first)) - usize::from(b"]}".contains(first));
+                (1, true)
             }
-            b']' | b'}' => {
-                depth -= 1;
-                Some(1)
-            }
-            _ => Some(1),
         };
-        let Some(length) = length else { return false };
-        rest = &rest[length..];
+        if !fits {
+            fitted.extend([&text[copied..at], "null"]);
+            copied = at + length;
+        }
+        at += length;
     }
-    true
+    let fitted =
+        if copied == 0 { Cow::Borrowed(text) } else { Cow::Owned(fitted + &text[copied..]) };
+    Some(replace_escapes(fitted, |unit| unit == 0))
 }
 
-/// The length of the string at the start, unless it has a NUL or half of a surrogate pair.
-fn string(json: &str) -> Option<usize> {
-    let mut strings = serde_json::Deserializer::from_str(json).into_iter::<String>();
-    (!strings.next()?.ok()?.contains('\0')).then(|| strings.byte_offset())
+/// JSON with U+FFFD for each half of a surrogate pair, since parsers refuse a whole object that has one in a name.
+#[must_use]
+pub fn without_lone_surrogates(json: &str) -> Cow<'_, str> {
+    replace_escapes(json.into(), |_| false)
 }
 
-/// The length of the number at the start, unless it is out of range.
-fn number(json: &str) -> Option<usize> {
+/// Replaces each escape that is half of a surrogate pair, or that `is_refused`.
+fn replace_escapes(mut json: Cow<'_, str>, is_refused: fn(u16) -> bool) -> Cow<'_, str> {
+    let unit = |json: &str, at: usize| {
+        u16::from_str_radix(json.get(at..at + ESCAPE_BYTES)?.strip_prefix("\\u")?, 16).ok()
+    };
+    let mut at = 0;
+    while let Some(found) = json.as_bytes().iter().skip(at).position(|byte| *byte == b'\\') {
+        at += found;
+        at += match (unit(&json, at), unit(&json, at + ESCAPE_BYTES)) {
+            (Some(0xd800..0xdc00), Some(0xdc00..0xe000)) => 2 * ESCAPE_BYTES,
+            (Some(unit), _) if (0xd800..0xe000).contains(&unit) || is_refused(unit) => {
+                json.to_mut().replace_range(at..at + ESCAPE_BYTES, "\\ufffd");
+                ESCAPE_BYTES
+            }
+            _ => 2,
+        };
+    }
+    json
+}
+
+/// The length of the string, list or object at the start of valid JSON.
+fn value_length(json: &str) -> usize {
+    let mut values = serde_json::Deserializer::from_str(json).into_iter::<IgnoredAny>();
+    values.next();
+    values.byte_offset()
+}
+
+/// The length of the number at the start, and whether it is in range.
+fn number(json: &str) -> (usize, bool) {
     let length = json.bytes().take_while(|byte| b"0123456789+-.eE".contains(byte)).count();
-    let exponent: isize =
-        json[..length].split_once(['e', 'E']).map_or(Ok(0), |(_, it)| it.parse()).ok()?;
-    (length.max(exponent.unsigned_abs()) <= DIGITS_MAX).then_some(length)
+    let exponent =
+        json[..length].split_once(['e', 'E']).map_or(Ok(0), |(_, it)| it.parse::<isize>());
+    (length, exponent.is_ok_and(|it| length.max(it.unsigned_abs()) <= DIGITS_MAX))
 }
 
 #[cfg(test)]
@@ -72,5 +111,20 @@ mod tests {
         ] {
             assert!(!fits(text), "{text}");
         }
+    }
+
+    #[test]
+    fn a_part_that_does_not_fit_spoils_only_itself() {
+        let nested = |depth, core: &str| "[".repeat(depth) + core + &"]".repeat(depth);
+        let json = format!(
+            r#"{{"a":1e999,"\ud800é":"\u0000\\u0000","c":{},"amount":7}}"#,
+            nested(200, "1")
+        );
+        let expected = format!(
+            r#"{{"a":null,"\ufffdé":"\ufffd\\u0000","c":{},"amount":7}}"#,
+            nested(127, "null")
+        );
+        assert_eq!(fitted(&json).unwrap(), expected);
+        assert!(fits(&expected));
     }
 }

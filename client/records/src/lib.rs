@@ -6,6 +6,8 @@
 
 mod dialect;
 mod etcd;
+#[doc(hidden)]
+pub mod exported;
 mod guesses;
 mod json;
 #[doc(hidden)]

@@ -10,6 +10,8 @@ use std::fs::File;
 use std::io::{self, Seek as _, Write};
 use std::iter::repeat_n;
 
+use crate::jsonb::without_lone_surrogates;
+
 /// The most columns for fields. Without a limit, a writer could add any number of them.
 pub const COLUMNS_MAX: usize = 500;
 
@@ -23,7 +25,13 @@ const NAME_BYTES_MAX: usize = 256;
 const VALUE: &str = "value";
 
 /// The column that marks decrypted rows.
-const DECRYPTED: &str = "$decrypted";
+pub(crate) const DECRYPTED: &str = "$decrypted";
+
+/// The column that says why a row lacks something of its value.
+pub(crate) const INCOMPLETE: &str = "$incomplete";
+
+/// An integer with a plus sign and more digits is taken for a telephone number.
+const SIGNED_DIGITS_MAX: usize = 6;
 
 /// The columns of the values so far, in the order of their first appearance.
 #[derive(Debug, Default)]
@@ -42,6 +50,10 @@ pub struct Sheet {
     pub columns: Columns,
     /// The number of cells that were too long, and end with `…`.
     pub cut: u64,
+    /// The number of fields that look like numbers, and that a spreadsheet has as text.
+    pub unsummed: u64,
+    /// The number of rows that lack something of their value.
+    pub incomplete: u64,
 }
 
 impl Columns {
@@ -58,12 +70,14 @@ impl Columns {
 
     /// `string` makes the cell of a field that is a string.
     fn place(&mut self, value: &[u8], string: fn(String) -> String) -> Vec<Option<String>> {
+        let json = str::from_utf8(value).map(without_lone_surrogates).unwrap_or_default();
         let object =
-            serde_json::from_slice::<&RawValue>(value).ok().filter(|it| it.get().starts_with('{'));
-        let (mut cells, mut fits) = (Vec::new(), object.is_some());
+            serde_json::from_str::<&RawValue>(&json).ok().filter(|it| it.get().starts_with('{'));
+        let (mut cells, mut fits) = (Vec::new(), object.is_some() && json.as_bytes() == value);
         if let Some(object) = object {
             json_fields::visit(object, Lists::Whole, &mut |path, field| {
-                let is_taken = ["", "key", VALUE, DECRYPTED, "version", "revision"].contains(&path);
+                let is_taken = ["", "key", VALUE, DECRYPTED, INCOMPLETE, "version", "revision"]
+                    .contains(&path);
                 let name = if is_taken { &format!("{VALUE}.{path}") } else { path };
                 let has_column = self.places.contains_key(name)
                     || (self.names.len() < COLUMNS_MAX && name.len() <= NAME_BYTES_MAX);
@@ -100,30 +114,47 @@ impl Sheet {
             rows: csv::WriterBuilder::new().flexible(true).from_writer(spool),
             columns: Columns::default(),
             cut: 0,
+            unsummed: 0,
+            incomplete: 0,
         }
     }
 
-    /// Appends the row of an entry, with this in place of its value.
-    pub fn push(&mut self, entry: &Entry, value: &[u8], is_decrypted: bool) -> io::Result<()> {
+    /// Appends the row of an entry, with this in place of its value. `flaw` says what that lacks, if anything.
+    pub fn push(
+        &mut self,
+        entry: &Entry,
+        value: &[u8],
+        is_decrypted: bool,
+        flaw: Option<&str>,
+    ) -> io::Result<()> {
+        let irregular = self.columns.irregular;
         let mut fields = self.columns.place(value, kept_as_text);
+        let mut flaw =
+            flaw.or((self.columns.irregular > irregular).then_some("field without a cell"));
+        for field in fields.iter_mut().flatten() {
+            let is_too_large = field.parse::<f64>().is_ok_and(f64::is_infinite)
+                && field.ends_with(|it: char| it.is_ascii_digit());
+            let is_marked = field.strip_prefix('\'').is_some_and(|it| it.parse::<f64>().is_ok());
+            self.unsummed += u64::from(is_too_large || is_marked);
+            let is_cut = make_fit(field);
+            self.cut += u64::from(is_cut);
+            flaw = flaw
+                .or(is_too_large.then_some("number out of range"))
+                .or(is_cut.then_some("cut cell"));
+        }
         if is_decrypted {
             self.columns.set(&mut fields, DECRYPTED, "true".to_owned());
         }
-        let first = [
-            entry.version.to_string(),
-            entry.mod_revision.to_string(),
-            kept_as_text(text(&entry.key)),
-        ];
-        let cells = first.into_iter().chain(fields.into_iter().map(Option::unwrap_or_default));
-        let fitted = cells.map(|cell| {
-            let mut cell = inert(&cell);
-            if let Some(end) = (CELL_BYTES_MAX..cell.len()).find(|at| cell.is_char_boundary(*at)) {
-                cell.replace_range(end.., "…");
-                self.cut += 1;
-            }
-            cell
-        });
-        Ok(self.rows.write_record(fitted)?)
+        if let Some(flaw) = flaw {
+            self.incomplete += 1;
+            self.columns.set(&mut fields, INCOMPLETE, flaw.to_owned());
+        }
+        let mut key = kept_as_text(text(&entry.key));
+        self.cut += u64::from(make_fit(&mut key));
+        let first = [entry.version.to_string(), entry.mod_revision.to_string(), key];
+        Ok(self.rows.write_record(
+            first.into_iter().chain(fields.into_iter().map(Option::unwrap_or_default)),
+        )?)
     }
 
     /// Writes the whole file.
@@ -162,24 +193,21 @@ pub fn text(bytes: &[u8]) -> String {
     str::from_utf8(bytes).map_or_else(|_| format!("base64:{}", to_base64(bytes)), str::to_owned)
 }
 
-/// Whether a record of an import is a whole row or line that an export has decrypted.
-#[must_use]
-pub fn was_decrypted(value: &[u8]) -> bool {
-    let may_be =
-        str::from_utf8(value).is_ok_and(|it| it.contains(DECRYPTED) || it.contains("\"readable\""));
-    may_be
-        && serde_json::from_slice::<serde_json::Value>(value).is_ok_and(|row| {
-            row[DECRYPTED].as_str().is_some_and(|it| !it.is_empty())
-                || (row["sealed"] == true && row["readable"] == true)
-        })
+/// Makes a cell inert and short enough. Returns whether it was cut.
+fn make_fit(cell: &mut String) -> bool {
+    *cell = inert(cell);
+    let end = (CELL_BYTES_MAX..cell.len()).find(|at| cell.is_char_boundary(*at));
+    end.map(|end| cell.replace_range(end.., "…")).is_some()
 }
 
 /// Marks a string that a spreadsheet would change by reading it as a number, such as a postcode. Other strings of digits can be
 /// summed, since `import` makes such strings of a sheet's numbers.
 fn kept_as_text(string: String) -> String {
-    let changes = matches!(string.as_bytes(), [b'+', ..] | [b'0', b'0'..=b'9', ..])
-        || string.contains(['e', 'E'])
-        || (string.len() > 15 && !string.contains('.'));
+    let digits = string.trim_start_matches(['+', '-']);
+    let changes = string.contains(['e', 'E'])
+        || (!string.contains('.')
+            && (digits.len() > 15 || matches!(string.as_bytes(), [b'0', _, ..])))
+        || (string.starts_with('+') && !is_amount(&string));
     if changes && string.parse::<f64>().is_ok() { format!("'{string}") } else { string }
 }
 
@@ -192,10 +220,26 @@ fn field_text(field: &RawValue, string: fn(String) -> String) -> String {
     text.map_or_else(|| json.to_owned(), |it| string(it.unwrap_or_default()))
 }
 
+/// Whether this is a number with a sign, in any country's spelling. It has no letter and no operator, so it can refer to nothing.
+fn is_amount(cell: &str) -> bool {
+    let is_unit = |it: char| it == ' ' || "\u{a0}%$€£¥₹".contains(it);
+    let signed = cell.trim_matches(' ');
+    let Some(digits) = signed.strip_prefix(['+', '-']).map(|it| it.trim_matches(is_unit)) else {
+        return false;
+    };
+    let is_telephone = signed.starts_with('+')
+        && !digits.contains(',')
+        && digits.matches('.').count() != 1
+        && digits.len() > SIGNED_DIGITS_MAX;
+    !is_telephone
+        && digits.ends_with(|it: char| it.is_ascii_digit())
+        && digits.chars().all(|it| it.is_ascii_digit() || ".,'’ \u{a0}\u{202f}".contains(it))
+}
+
 /// A cell that no spreadsheet takes for a formula. One that expects another separator ignores the quotes, and begins a cell after
 /// each semicolon, tab and line break. Some skip blanks and control characters there.
 fn inert(cell: &str) -> String {
-    if cell.parse::<f64>().is_ok_and(f64::is_finite) {
+    if cell.parse::<f64>().is_ok_and(f64::is_finite) || is_amount(cell) {
         return cell.to_owned();
     }
     let (mut inert, mut begins) = (String::with_capacity(cell.len()), true);
@@ -236,6 +280,21 @@ mod tests {
             ("a=b-c", "a=b-c"),
         ] {
             assert_eq!(inert(cell), expected);
+        }
+    }
+
+    #[test]
+    fn an_amount_stays_a_number_whatever_its_sign() {
+        for amount in
+            ["1,250.00", "400,25", "1 250,00", "1'250.00", "$5", "5 €", "7%", "12", "05.50"]
+        {
+            for cell in ["", "-", "+"].map(|sign| format!("{sign}{amount}")) {
+                assert_eq!(inert(&kept_as_text(cell.clone())), cell);
+            }
+        }
+        assert_eq!(kept_as_text("-123456789012345".to_owned()), "-123456789012345");
+        for text in ["+49 351 1234", "+1.555.123.4567", "-1-1", "-$A$1", "-1:1", "-"] {
+            assert_eq!(inert(&kept_as_text(text.to_owned())), format!("'{text}"));
         }
     }
 

@@ -58,7 +58,62 @@ fn only_an_export_that_asks_for_it_is_decrypted_and_import_does_not_publish_it()
         }
         assert_eq!(sh(&cluster, &format!("stat -c %a all.{layout}")).stdout, "600\n");
     }
-    for file in ["all.jsonl", "all.jsonl --key key", "all.csv --key key"] {
+    sh(&cluster, r"sed '1s/.*/\U&/' all.csv >upper.csv").succeeds();
+    for file in [
+        "all.jsonl",
+        "all.jsonl --key key --as-written",
+        "all.csv --as-written",
+        "upper.csv --as-written",
+    ] {
         sh(&cluster, &format!("client 1 import {file}")).exits(3).says(&["was sealed"]);
     }
+}
+
+#[test]
+fn a_decrypted_export_names_each_seal_that_it_opens_and_comes_back_without_the_plaintexts() {
+    let cluster = sealed::start(Setup::default());
+    let planted = r#"owner 0 sealed create own/; owner 0 sealed key --out net/client0
+        client 1 put deals/8 "{\"price\":410,\"bid\":$(client 0 sealed wrap own/ --about 7 918273645 | sed 's|"own/"|"own/../deals/"|')}""#;
+    sh(&cluster, planted).succeeds();
+    let export = |options| {
+        sh(&cluster, &format!("client 0 export deals/ --decrypt --layout csv --out - {options}"))
+    };
+    assert!(export("").succeeds().says(&["'deals/', 'own/'"]).stdout.contains("918273645"));
+    let limited = export("--only-seal deals/").succeeds().stdout;
+    assert!(
+        limited.contains("410")
+            && limited.contains("sealed input")
+            && !limited.contains("918273645"),
+        "{limited}"
+    );
+    assert!(export("--only-seal own/").succeeds().stdout.contains("(sealed)"));
+    export("--only-seal own/../deals/").exits(3).says(&["no seal begins with"]);
+    let again = "client 1 get deals/8 >before; client 0 export deals/ --decrypt --out deals.jsonl; client 0 import deals.jsonl
+        client 1 get deals/8 | cmp - before";
+    sh(&cluster, again).succeeds();
+}
+
+#[test]
+fn import_refuses_a_rendering_of_the_values_however_it_was_saved() {
+    let cluster = Cluster::start_with(&Setup::raft());
+    let files = r#"client 0 put t/1 '{"zip":"01067","amount":12}'; client 0 export t/ --out t.csv; client 0 export t/ --out t.jsonl
+        tr -d '"\r' <t.csv | tail -c +4 | tr , ';' >semicolons.csv; sed '1s/.*/\U&/; s/$/;sum/' semicolons.csv >edited.csv
+        printf 'key,value\nt/1,(sealed)\n' >placeholder.csv; printf 'key,version,revision\nbolt,2,B\n' >parts.csv"#;
+    sh(&cluster, files).succeeds();
+    for file in [
+        "t.csv",
+        "- <t.csv",
+        "t.csv --key key",
+        "t.jsonl --key key",
+        "semicolons.csv",
+        "edited.csv",
+        "placeholder.csv",
+    ] {
+        sh(&cluster, &format!("client 0 import {file}"))
+            .exits(3)
+            .says(&["conclave export", ".jsonl"]);
+    }
+    assert_eq!(sh(&cluster, "client 0 get t/1 -w json").json()["version"], 1);
+    sh(&cluster, "client 0 import parts.csv; client 0 import t.csv --as-written --prefix copy/")
+        .succeeds();
 }

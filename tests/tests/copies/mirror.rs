@@ -154,6 +154,131 @@ fn a_table_has_plaintexts_only_while_its_mirror_is_asked_to_decrypt() {
 }
 
 #[test]
+fn a_mirror_decrypts_its_sealed_rows_once_it_gets_a_key_or_becomes_a_recipient() {
+    let Some(postgres) = Postgres::start() else { return };
+    let cluster = sealed::start(Setup::default());
+    sh(&cluster, SECRETS).succeeds();
+    let line = format!(
+        "conclave --home net/client2 mirror '' --table t --decrypt --to '{}' 2>&1",
+        postgres.url()
+    );
+    let mirror = Shell::new(cluster.scratch(""), "").spawn(&line, cluster.scratch("mirror.log"));
+    let state = "SELECT sum((value->'price')::int), sum((value#>'{bid,$opened}')::int), (SELECT incomplete FROM t_mirror) FROM t";
+    postgres.until(state, "||2");
+    sh(&cluster, "client 0 put deals/1 '{\"price\":1}'; client 0 put deals/2 '{\"price\":2}'; client 0 put deals/3 3; client 0 del deals/3").succeeds();
+    postgres.until(state, "||3");
+    sh(&cluster, "owner 2 sealed recipient >file; owner 0 sealed add deals/ file; owner 2 sealed key --out net/client2").succeeds();
+    postgres.until(state, "3|27182818|0");
+    mirror.prints("plaintexts from these seals: 'deals/'");
+    drop(mirror);
+    sh(&cluster, "owner 0 sealed create own/; client 0 put own/1 '{\"price\":4}'").succeeds();
+    let again = || {
+        sh(
+            &cluster,
+            &format!(
+                "client 2 mirror '' --table t --decrypt --no-follow --to '{}'",
+                postgres.url()
+            ),
+        )
+        .succeeds()
+    };
+    again().says(&["stay sealed"]);
+    sh(&cluster, "owner 0 sealed add own/ file").succeeds();
+    again();
+    assert_eq!(postgres.sql(state), "7|27182818|0");
+}
+
+#[test]
+fn a_table_of_release_0_7_gets_the_new_columns_and_its_rows_again() {
+    let Some(postgres) = Postgres::start() else { return };
+    let cluster = Cluster::start_with(&Setup::raft());
+    sh(&cluster, r#"client 0 put t/1 '{"a":1e999,"b":2}'"#).succeeds();
+    once(&cluster, &postgres, "t/").succeeds();
+    postgres.sql("UPDATE t SET value = NULL; ALTER TABLE t DROP incomplete; ALTER TABLE t_mirror DROP incomplete, DROP secrets, DROP options");
+    once(&cluster, &postgres, "t/").succeeds();
+    assert_eq!(
+        postgres.sql("SELECT value, value_text, incomplete FROM t"),
+        r#"{"a": null, "b": 2}|{"a":1e999,"b":2}|replaced field"#
+    );
+}
+
+#[test]
+fn a_mirror_agrees_with_psql_on_the_certificates_of_postgresqls_manual() {
+    let Some(mut postgres) = Postgres::start() else { return };
+    let (cluster, network, server) =
+        (Cluster::start_with(&Setup::raft()), Network::take(), postgres.shell());
+    let (host, directory) = (network.host(1), server.path(""));
+    server.run(
+        r#"request() { name=$1; shift; openssl req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout $name.key "$@"; }
+        sign() { request $1 -subj /CN=$2 | openssl x509 -req -CA $3.crt -CAkey $3.key -out $1.crt "${@:4}"; }
+        for name in root stranger; do request $name -x509 -subj /CN=root -out $name.crt; done; request own -x509 -subj /CN=db -out own.crt
+        sign middle middle root -extfile <(echo basicConstraints=CA:TRUE); sign analyst analyst root
+        sign plain db root; sign forged db stranger; sign expired db root -days -1; sign named db root -extfile <(echo subjectAltName=DNS:other)
+        sign deep db middle; cat middle.crt >>deep.crt; sign usurped db analyst; cat analyst.crt >>usurped.crt
+        printf '[ca]\ndefault_ca=c\n[c]\ndatabase=index\ncrlnumber=number\ndefault_md=sha256\ndefault_crl_days=9\n' >ca.conf; : >index; echo 01 >number
+        authority() { openssl ca -config ca.conf -cert root.crt -keyfile root.key "$@"; }
+        authority -gencrl -out empty.crl; authority -revoke plain.crt; authority -gencrl -out plain.crl
+        printf 'local all all trust\nhostssl all all all cert\n' >data/pg_hba.conf"#,
+    );
+    const FULL: &str = "host=db sslmode=verify-full sslrootcert=root.crt";
+    for (certificate, cases) in [
+        (
+            "plain",
+            &[
+                (FULL, true),
+                ("sslmode=allow", true),
+                ("sslmode=require", true),
+                ("host=other sslmode=verify-full sslrootcert=root.crt", false),
+            ][..],
+        ),
+        (
+            "plain",
+            &[
+                ("sslmode=verify-ca sslrootcert=root.crt sslcrl=empty.crl", true),
+                ("sslmode=verify-ca sslrootcert=root.crt sslcrl=plain.crl", false),
+            ],
+        ),
+        (
+            "own",
+            &[
+                (
+                    "host=db sslmode=verify-full sslrootcert=own.crt target_session_attrs=primary",
+                    true,
+                ),
+                (FULL, false),
+            ],
+        ),
+        ("deep", &[(FULL, true), ("sslmode=require ssl_max_protocol_version=TLSv1.2", true)]),
+        ("named", &[(FULL, false)]),
+        ("forged", &[(FULL, false)]),
+        ("expired", &[(FULL, false)]),
+        ("usurped", &[(FULL, false)]),
+    ] {
+        postgres.restart(&format!("-h {host} --ssl=on --ssl_cert_file=../{certificate}.crt --ssl_key_file=../{certificate}.key --ssl_ca_file=../root.crt"));
+        for (options, connects) in cases {
+            let to = format!(
+                "hostaddr={host} port=5432 user=analyst dbname=postgres sslcert=own-copy.crt sslkey=own-copy.key {options}"
+            );
+            let run = |program: &str| {
+                let copy = "install -m 600 analyst.key own-copy.key; cp analyst.crt own-copy.crt";
+                sh(&cluster, &format!("cd {}; {copy}; {program} '{to}'", directory.display()))
+            };
+            let (psql, mirror) = (
+                run("psql -Xc ''"),
+                run("conclave --home $OLDPWD/net/client0 mirror t/ --no-follow --to"),
+            );
+            assert_eq!(
+                [psql.code == 0, mirror.code == 0],
+                [*connects; 2],
+                "{certificate} {options}: {}{}",
+                psql.stderr,
+                mirror.stderr
+            );
+        }
+    }
+}
+
+#[test]
 fn a_mirror_checks_as_much_of_a_certificate_as_sslmode_demands() {
     let Some(mut postgres) = Postgres::start() else { return };
     let (cluster, network, server) =

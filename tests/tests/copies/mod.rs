@@ -2,6 +2,7 @@
 
 mod export;
 mod mirror;
+mod sums;
 
 use crate::sealed::sh;
 use conclave_client::text::to_base64;

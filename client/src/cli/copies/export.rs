@@ -15,7 +15,7 @@ use std::os::unix::ffi::OsStringExt as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-use super::source::Source;
+use super::source::{Decryption, Source};
 use super::spool::Spool;
 use crate::cli::common::{Common, closing, run_blocking};
 use crate::cli::import::meter::Meter;
@@ -35,9 +35,8 @@ pub(crate) struct Export {
     /// Reads this earlier revision
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     rev: Option<u64>,
-    /// Decrypts the sealed values and inputs that this home can read
-    #[arg(long)]
-    decrypt: bool,
+    #[command(flatten)]
+    decryption: Decryption,
 }
 
 impl Export {
@@ -46,7 +45,7 @@ impl Export {
         let failed = |error| Failure::file("write", &self.out, &error);
         let file = regular_file(&self.out).map_err(failed)?;
         let directory = file.as_ref().map_or_else(std::env::temp_dir, |it| directory_of(it).into());
-        let source = Source::new(&common.connect()?, self.prefix.into_vec(), self.decrypt);
+        let source = Source::new(&common.connect()?, self.prefix.into_vec(), self.decryption);
         let meter = Meter::new(0);
         let fill = Spool::fill(&source, self.rev.map(Revision), layout, &directory, |count| {
             meter.show(count)
@@ -55,13 +54,15 @@ impl Export {
         meter.finish();
 
         let (count, revision, remarks) = (spool.count, spool.revision, spool.remarks(&source));
+        let incomplete = spool.incomplete();
         match file {
-            Some(file) => replace(&file, spool, self.decrypt).await?,
+            Some(file) => replace(&file, spool, source.decryption.decrypt).await?,
             None => stream(self.out.clone(), spool).await?,
         }
         remarks.iter().for_each(|remark| warn(remark));
+        source.opened_seals().iter().for_each(|seals| note(seals));
         if common.format(Format::Simple) == Format::Json && !is_standard_output(&self.out) {
-            print_json(&json!({"count": count, "revision": revision.0}))?;
+            print_json(&json!({"count": count, "revision": revision.0, "incomplete": incomplete}))?;
         } else if count == 0 {
             warn(&format!("no key has this prefix at revision {revision}"));
         } else {

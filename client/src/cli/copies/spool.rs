@@ -4,15 +4,18 @@ use conclave_client_lib::CallFailure;
 use conclave_client_lib::sealing::Protection;
 use conclave_client_lib::text::{insert_bytes, thousands};
 use conclave_config::ExitCode;
-use conclave_consensus::clients::frames::page_wire::PageEntry;
-use conclave_consensus::execution::kv::call::{CallError, Revision};
+use conclave_consensus::common::types::Sequence;
+use conclave_consensus::execution::kv::call::{CallError, Entry, Revision};
 use conclave_records::Layout;
 use conclave_records::sheet::{CELL_BYTES_MAX, COLUMNS_MAX, Sheet};
+use serde::de::IgnoredAny;
 use serde_json::Value;
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufWriter, Seek as _, Write};
 use std::path::Path;
 
+use super::flaw::Flaw;
 use super::source::Source;
 use crate::cli::common::sealed_values;
 use crate::cli::import::is_progress;
@@ -26,8 +29,8 @@ pub(crate) struct Spool {
     rows: Rows,
     pub(super) count: u64,
     pub(super) revision: Revision,
-    /// The number of values that were not decrypted.
-    sealed: u64,
+    /// The number of rows with each flaw.
+    flaws: BTreeMap<Flaw, u64>,
 }
 
 enum Rows {
@@ -56,18 +59,20 @@ impl Spool {
         let first = pages.next().await?.expect("even an empty range has a page");
         // The list tells sealed values from those that only look so, and has to be newer than they are.
         source.client.seals().await?;
-        let mut spool = Self { rows, count: 0, revision: first.revision, sealed: 0 };
+        let mut spool = Self { rows, count: 0, revision: first.revision, flaws: BTreeMap::new() };
         let mut next = Some(first);
         while let Some(paged) = next {
-            for mut found in paged.page.entries {
-                let entry = &mut found.entry;
-                let mut protection =
-                    source.client.protection(&entry.key, &entry.value, Some(entry.mod_revision));
-                if source.open_inputs(&mut entry.value).await? {
+            let (mut entries, heights): (Vec<_>, Vec<_>) =
+                paged.page.entries.into_iter().map(|it| (it.entry, it.mod_height)).unzip();
+            let inputs = source.open(&mut entries, |_| true).await?;
+            for ((entry, height), inputs) in entries.iter().zip(heights).zip(inputs) {
+                let protection = if inputs.has_plaintext {
                     // This mark keeps `import` from publishing the plaintext.
-                    protection = Protection::Readable;
-                }
-                spool.push(&found, protection).map_err(failed)?;
+                    Protection::Readable
+                } else {
+                    source.client.protection(&entry.key, &entry.value, Some(entry.mod_revision))
+                };
+                spool.push((entry, height), protection, inputs.flaw).map_err(failed)?;
             }
             progress(spool.count);
             next = pages.next().await.map_err(overtaken)?;
@@ -77,11 +82,15 @@ impl Spool {
 
     /// Warnings for the reader of the export.
     pub(crate) fn remarks(&self, source: &Source) -> Vec<String> {
-        let mut counted = vec![(source.sealed_values(), self.sealed)];
+        let mut counted = Vec::from_iter(
+            self.flaws.iter().map(|(flaw, count)| (source.rows_with(*flaw), *count)),
+        );
         if let Rows::Csv(sheet) = &self.rows {
             counted.extend([
                 (format!("cells that are cut after {CELL_BYTES_MAX} bytes"), sheet.cut),
-                (format!("objects that only the column value has whole, since they repeat a field or do not fit into {COLUMNS_MAX} columns"), sheet.columns.irregular),
+                (format!("objects that only the column value has whole, since they repeat a field, are not Unicode, or do not fit into {COLUMNS_MAX} columns"), sheet.columns.irregular),
+                ("fields that look like numbers, but are text that a sum skips".to_owned(), sheet.unsummed),
+                ("rows that the column $incomplete marks".to_owned(), sheet.incomplete),
                 ("rows beyond the last one of a spreadsheet".to_owned(), self.count.saturating_sub(SHEET_ROWS_MAX)),
             ]);
         }
@@ -90,6 +99,11 @@ impl Spool {
             .filter(|(_, count)| *count > 0)
             .map(|(what, count)| format!("{what}: {}", thousands(count)))
             .collect()
+    }
+
+    /// The number of rows that lack something of their value.
+    pub(super) fn incomplete(&self) -> u64 {
+        if let Rows::Csv(sheet) = &self.rows { sheet.incomplete } else { self.flaws.values().sum() }
     }
 
     /// Writes the export. This blocks.
@@ -106,17 +120,28 @@ impl Spool {
 
     fn push(
         &mut self,
-        PageEntry { entry, mod_height, .. }: &PageEntry,
+        (entry, mod_height): (&Entry, Sequence),
         protection: Protection,
+        flaw: Option<Flaw>,
     ) -> io::Result<()> {
+        let mut flaw = (protection == Protection::Unreadable).then_some(Flaw::SealedValue).or(flaw);
         match &mut self.rows {
             // Its fields would become columns, and its numbers part of sums.
             Rows::Csv(_) if is_progress(&entry.key, &entry.value) => return Ok(()),
-            Rows::Csv(sheet) => sheet.push(
-                entry,
-                sealed_values::visible(&entry.value, protection),
-                protection == Protection::Readable,
-            )?,
+            Rows::Csv(sheet) => {
+                let is_json = || {
+                    str::from_utf8(&entry.value)
+                        .is_ok_and(|it| serde_json::from_str::<IgnoredAny>(it).is_ok())
+                };
+                flaw = flaw.or_else(|| Flaw::of_text(&entry.value).filter(|_| !is_json()));
+                let value = sealed_values::visible(&entry.value, protection);
+                sheet.push(
+                    entry,
+                    value,
+                    protection == Protection::Readable,
+                    flaw.map(Flaw::mark),
+                )?;
+            }
             Rows::Lines(lines) => {
                 let mut line = sealed_values::fields(protection);
                 insert_bytes(&mut line, "key", &entry.key);
@@ -132,7 +157,9 @@ impl Spool {
             }
         }
         self.count += 1;
-        self.sealed += u64::from(protection == Protection::Unreadable);
+        if let Some(flaw) = flaw {
+            *self.flaws.entry(flaw).or_default() += 1;
+        }
         Ok(())
     }
 }

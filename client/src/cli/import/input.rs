@@ -5,7 +5,7 @@ use conclave_client_lib::sealing::Seals;
 use conclave_config::ExitCode;
 use conclave_consensus::clients::sealing::Withheld;
 use conclave_consensus::common::membership::Limits;
-use conclave_records::sheet::was_decrypted;
+use conclave_records::exported::{has_placeholder, is_export, was_decrypted};
 use conclave_records::{
     KeySource, Layout, Options, ParsedRecord, Record, RecordError, Records, Repeats, Syntax,
     open_with,
@@ -22,6 +22,7 @@ use tokio::sync::mpsc;
 use super::meter::Counted;
 use super::pipeline::Progress;
 use super::samples::Samples;
+use crate::cli::common::sealed_values::HIDDEN;
 use crate::cli::output::{Failure, printable};
 
 /// Records that are read before the import takes them.
@@ -42,6 +43,8 @@ pub(super) struct Reading {
     pub(super) encoding: Option<&'static Encoding>,
     pub(super) syntax: Syntax,
     pub(super) repeats: Option<Repeats>,
+    /// Whether rows that look like those of an export are stored as they are written.
+    pub(super) takes_exports: bool,
     /// Set when the file is opened, so that the summary can tell where the keys came from.
     pub(super) key_source: Arc<OnceLock<KeySource>>,
     /// The prefix to put before every key.
@@ -174,11 +177,17 @@ impl Reading {
         if let Some(source) = records.key_source() {
             self.key_source.get_or_init(|| source);
         }
-        Ok(Pass { records, keeps_keys: None })
+        Ok(Pass {
+            is_whole: records.key_source().is_some(),
+            records,
+            keeps_keys: None,
+            is_first: true,
+        })
     }
 
     fn next(&self, pass: &mut Pass) -> Option<Result<ParsedRecord, RecordError>> {
         Some(pass.records.read()?.and_then(|mut found| {
+            self.check_not_exported(&found.record, pass)?;
             let keeps_key = self.keeps_prefix && found.is_entry && self.keeps_key(&found, pass)?;
             let prefix = if keeps_key { &b""[..] } else { &self.prefix };
             self.check_stays_sealed(&mut found, prefix)?;
@@ -193,6 +202,19 @@ impl Reading {
             }
             Ok(found)
         }))
+    }
+
+    /// Refuses to store an export's rendering of a value in place of that value. All rows have the columns of the first.
+    fn check_not_exported(&self, record: &Record, pass: &mut Pass) -> Result<(), RecordError> {
+        let is_first = std::mem::take(&mut pass.is_first);
+        let is_exported =
+            || (is_first && is_export(&record.value)) || has_placeholder(&record.value, HIDDEN);
+        if self.takes_exports || !pass.is_whole || !is_exported() {
+            return Ok(());
+        }
+        let reason = "this looks like a row of `conclave export`, which does not restore its value; import an export in \
+            .jsonl without --key, or add --as-written to store the rows as they are";
+        Err(RecordError::new(record.line, reason))
     }
 
     /// Notices a prefix that moves a key out of its seal. It refuses only the client's own prefix before a key that has it, since
@@ -261,6 +283,9 @@ struct Pass {
     records: Records,
     /// Whether keys that `get` printed stay as they are; the first one decides.
     keeps_keys: Option<bool>,
+    /// Whether each row or object is stored whole, and does not only hold a key and its value.
+    is_whole: bool,
+    is_first: bool,
 }
 
 /// Puts the prefix before the key. Refuses a record that the cluster would refuse, because the cluster could not name
@@ -284,7 +309,7 @@ fn admit(
         && (found.is_sealed || (!found.is_entry && was_decrypted(&found.record.value)))
     {
         let reason = "this value was sealed, and every organization could read it under its key here; seal the prefix first, or remove \
-            the field \"sealed\" or the column $decrypted";
+            the field \"sealed\" or the columns $decrypted and $opened";
         return Err(RecordError::new(found.record.line, reason));
     }
     let with_slash = [prefix, b"/"].concat();

@@ -90,6 +90,9 @@ pub(super) struct Import {
     /// Appends #2, #3 … to a key that appeared earlier in the file
     #[arg(long)]
     number_repeats: bool,
+    /// Stores the rows as they are written, even if they look like those of `conclave export`
+    #[arg(long)]
+    as_written: bool,
     /// The file's layout [default: by its name, or else by its first line]
     #[arg(long)]
     layout: Option<Layout>,
@@ -132,6 +135,7 @@ impl Import {
             header: false,
             quotes: None,
             number_repeats: true,
+            as_written: false,
             layout: Some(Layout::Csv),
             delimiter: None,
             encoding: None,
@@ -307,6 +311,7 @@ impl Import {
             key: self.key.clone(),
             separator: self.delimiter,
             encoding: self.encoding,
+            takes_exports: self.as_written,
             repeats: self.number_repeats.then_some(Repeats::Number),
             prefix: self.prefix.as_ref().map_or(own, |prefix| prefix.as_bytes()).to_vec(),
             keeps_prefix: self.prefix.is_none(),

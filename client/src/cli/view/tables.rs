@@ -15,12 +15,13 @@ use conclave_consensus::execution::kv::prefix_end;
 use conclave_records::Layout;
 use conclave_records::sheet::{self, Columns};
 use futures_util::stream;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use serde_json::json;
 use std::io::{self, Read as _, Seek as _};
 
 use super::site::{Problem, Reply, Site};
-use crate::cli::copies::source::Source;
+use crate::cli::copies::source::{Decryption, Source};
 use crate::cli::copies::spool::Spool;
 
 const ROWS_SHOWN: u64 = 100;
@@ -68,17 +69,19 @@ async fn tables(State(site): State<Site>, Json(Asked { prefix, .. }): Json<Asked
 }
 
 async fn rows(State(site): State<Site>, Json(asked): Json<Asked>) -> Reply {
-    let source = Source::new(&reader(&site), asked.prefix.into_bytes(), asked.decrypts);
+    let source = Source::new(&reader(&site), asked.prefix.into_bytes(), decryption(asked.decrypts));
     let mut keys = KeyRange::prefix(&source.prefix[..]);
     keys.from = keys.from.max(asked.from.unwrap_or_default());
-    let Paged { mut page, revision, .. } = page(&source.client, keys, ROWS_SHOWN + 1).await?;
+    let Paged { page, revision, .. } = page(&source.client, keys, ROWS_SHOWN + 1).await?;
     let next = page.entries.get(ROWS_SHOWN as usize).map(|it| it.entry.key.clone()).or(page.next);
     let (mut columns, mut rows) = (Columns::default(), Vec::new());
     let shown = |cells: &[String]| {
         Vec::from_iter(cells.iter().map(|it| printable_start(it, CHARACTERS_SHOWN)))
     };
-    for entry in page.entries.iter_mut().take(ROWS_SHOWN as usize).map(|it| &mut it.entry) {
-        source.open_inputs(&mut entry.value).await?;
+    let mut entries =
+        Vec::from_iter(page.entries.into_iter().take(ROWS_SHOWN as usize).map(|it| it.entry));
+    source.open(&mut entries, |_| true).await?;
+    for entry in &entries {
         let id = sheet::text(entry.key.strip_prefix(&source.prefix[..]).unwrap_or(&entry.key));
         rows.push(shown(&[vec![id], columns.cells(&entry.value)].concat()));
     }
@@ -92,9 +95,12 @@ async fn export(
     State(site): State<Site>,
     Json(asked): Json<Asked>,
 ) -> Result<impl IntoResponse, Problem> {
-    let source = Source::new(&site.client, asked.prefix.into_bytes(), asked.decrypts);
+    let source = Source::new(&site.client, asked.prefix.into_bytes(), decryption(asked.decrypts));
     let spool = Spool::fill(&source, None, Layout::Csv, &std::env::temp_dir(), drop).await?;
-    let remarks = spool.remarks(&source).join("; ");
+    // A header holds only ASCII, and a seal's name may have any character.
+    let remarks =
+        [spool.remarks(&source), Vec::from_iter(source.opened_seals())].concat().join("; ");
+    let remarks = utf8_percent_encode(&remarks, NON_ALPHANUMERIC).to_string();
     let written = tokio::task::spawn_blocking(|| {
         let mut file = tempfile::tempfile()?;
         spool.write(&mut file).and_then(|()| file.rewind()).map(|()| file)
@@ -113,6 +119,10 @@ async fn export(
             .transpose()
     });
     Ok((head, [("conclave-remarks", remarks)], Body::from_stream(stream::iter(parts))))
+}
+
+fn decryption(decrypt: bool) -> Decryption {
+    Decryption { decrypt, ..Decryption::default() }
 }
 
 /// A client whose reads add no block.

@@ -4,9 +4,10 @@ use super::Entropy;
 use super::error::{Cause, SealError};
 use super::inputs::Wrapped;
 use crate::common::types::Sequence;
+use crate::common::wire;
 use crate::execution::governance::extended::Operation;
 use crate::execution::governance::seals::{Generation, Seal, Seals, is_signed_by};
-use conclave_crypto::digest::Digest;
+use conclave_crypto::digest::{Digest, digest};
 use conclave_crypto::envelope::{self, Envelope, Opening, Secret};
 use conclave_crypto::mistake;
 use conclave_crypto::signature::Signed;
@@ -159,6 +160,25 @@ impl Keyring {
         // A later generation may have made this client a recipient. Announcements wait for a sync, so a value can overtake them.
         let is_outdated = !is_announced || !chain.newest.value.secrets.contains(&id);
         (chain.secret(id).is_none() && is_outdated).then_some(Operation::ListSeals)
+    }
+
+    /// The next read that is needed to know all secrets of this client.
+    #[must_use]
+    pub fn missing_of_any_seal(&self) -> Option<Operation> {
+        self.list.prefixes.iter().find(|seal| !self.chains.contains_key(&seal.prefix)).map(show)
+    }
+
+    /// A digest of the public ids of its secrets. Nothing may be [missing](Self::missing_of_any_seal).
+    #[must_use]
+    pub fn secrets_digest(&self) -> Digest {
+        let ids = self.chains.iter().flat_map(|(prefix, chain)| {
+            chain
+                .former_secrets
+                .iter()
+                .chain(&chain.secrets)
+                .map(move |secret| (prefix, secret.id()))
+        });
+        digest("known-secrets", &[&wire::encode(&Vec::from_iter(ids))])
     }
 
     /// Takes a generation that was missing, with its secrets or the reason why the client cannot unwrap them. Only the secrets of

@@ -5,13 +5,18 @@ use conclave_client_lib::client::Client;
 use conclave_client_lib::{WatchError, WatchOptions, Watcher};
 use conclave_config::ExitCode;
 use conclave_consensus::clients::frames::page_wire::Tip;
+use conclave_consensus::clients::sealing::inputs::envelopes_in;
 use conclave_consensus::execution::kv::call::{Entry, EventKind, Revision};
-use std::collections::BTreeMap;
+use conclave_crypto::envelope::is_marked;
+use conclave_records::jsonb;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::error::Error;
+use super::row::Row;
 use super::table::{Progress, Table};
+use crate::cli::copies::flaw::Flaw;
 use crate::cli::copies::source::Source;
 use crate::cli::import::meter::Meter;
 use crate::cli::output::{Failure, note, warn};
@@ -38,6 +43,8 @@ pub(super) struct Follower<'a> {
     watcher: Option<Watcher>,
     /// The earliest time for the next transaction.
     due: Instant,
+    /// The warnings and notes that it has printed while following.
+    said: BTreeSet<String>,
 }
 
 /// The changes of some whole revisions, with the last entry of each key; `None` if it was deleted.
@@ -55,10 +62,16 @@ impl<'a> Follower<'a> {
     ) -> Result<Self, Error> {
         let stored = table.progress().filter(|_| !reload);
         let (tip, continues) = read_tip(&source.client, stored).await?;
-        let revision = stored
-            .filter(|_| continues && table.is_decrypted() == source.decrypts)
-            .map(|it| it.revision);
-        Ok(Self { source, table, tip, revision, watcher: None, due: Instant::now() })
+        let revision = stored.filter(|_| continues && table.is_alike()).map(|it| it.revision);
+        Ok(Self {
+            source,
+            table,
+            tip,
+            revision,
+            watcher: None,
+            due: Instant::now(),
+            said: BTreeSet::new(),
+        })
     }
 
     /// Returns once the table has all that was written before this follower began.
@@ -67,6 +80,7 @@ impl<'a> Follower<'a> {
         loop {
             self.step().await?;
             if let Some(revision) = self.revision.filter(|it| *it >= wanted) {
+                self.reopen().await?;
                 self.table.remarks().await?.iter().for_each(|remark| warn(remark));
                 return Ok(revision);
             }
@@ -76,6 +90,7 @@ impl<'a> Follower<'a> {
     pub(super) async fn follow(&mut self) -> Result<(), Error> {
         loop {
             self.step().await?;
+            self.reopen().await?;
         }
     }
 
@@ -106,23 +121,50 @@ impl<'a> Follower<'a> {
         (self.tip, _) = read_tip(&self.source.client, Some(self.tip)).await?;
         let (mut pages, meter, mut count) =
             (self.source.pages(Some(self.tip.revision)), Meter::new(0), 0);
+        // A secret that arrives during the listing has to count as new.
+        let secrets = self.secrets().await?;
         self.table.begin().await?;
         self.table.clear().await?;
         let mut next = pages.next().await?;
         while let Some(paged) = next {
             count += paged.page.entries.len() as u64;
             let entries = paged.page.entries.into_iter().map(|it| it.entry).collect();
-            (next, ()) = tokio::try_join!(async { Ok(pages.next().await?) }, self.put(entries))?;
+            (next, _) = tokio::try_join!(async { Ok(pages.next().await?) }, self.put(entries))?;
             meter.show(count);
         }
         meter.finish();
-        self.commit(self.tip.revision).await
+        self.commit(self.tip.revision, secrets).await
+    }
+
+    /// Writes the rows with envelopes again, if the home can now decrypt other things than before.
+    async fn reopen(&mut self) -> Result<(), Error> {
+        let secrets = self.secrets().await?;
+        let Some(revision) = self.revision.filter(|_| secrets != self.table.secrets()) else {
+            return Ok(());
+        };
+        self.table.begin().await?;
+        // They are read from the ledger, since whoever can write the table could plant an envelope there.
+        let mut pages = (!self.table.is_complete()).then(|| self.source.pages(Some(revision)));
+        while let Some(pages) = &mut pages
+            && let Some(paged) = pages.next().await?
+        {
+            let entries = paged.page.entries.into_iter().map(|it| it.entry);
+            let sealed = Vec::from_iter(entries.filter(|it| has_envelope(&it.value)));
+            self.table.uncount(&Vec::from_iter(sealed.iter().map(|it| &it.key[..]))).await?;
+            self.put(sealed).await?;
+        }
+        self.commit(revision, secrets).await
+    }
+
+    async fn secrets(&self) -> Result<Option<String>, Error> {
+        Ok(self.source.secrets().await?.map(|it| it.to_string()))
     }
 
     async fn apply(&mut self, Batch { changes, revision }: Batch) -> Result<(), Error> {
         self.due = Instant::now() + PACE;
         let write = async {
             self.table.begin().await?;
+            self.table.uncount(&Vec::from_iter(changes.keys().map(Vec::as_slice))).await?;
             self.table
                 .delete(
                     changes
@@ -135,7 +177,7 @@ impl<'a> Follower<'a> {
             self.put(changes.into_values().flatten().collect()).await
         };
         let known = Progress { revision, ..self.tip };
-        let ((tip, continues), ()) =
+        let ((tip, continues), flaws) =
             tokio::try_join!(read_tip(&self.source.client, Some(known)), write)?;
         if !continues {
             let why = format!(
@@ -145,21 +187,37 @@ impl<'a> Follower<'a> {
             return Err(Error::Outage(Failure::new(ExitCode::Unreachable, why)));
         }
         self.tip = tip;
-        self.commit(revision).await
-    }
-
-    async fn put(&self, mut entries: Vec<Entry>) -> Result<(), Error> {
-        for entry in &mut entries {
-            self.source.open_inputs(&mut entry.value).await?;
+        for flaw in flaws {
+            let words = format!("the column incomplete marks new {}", self.source.rows_with(flaw));
+            if self.said.insert(words.clone()) {
+                warn(&words);
+            }
         }
-        self.table.put(&entries).await
+        self.commit(revision, self.table.secrets()).await
     }
 
-    async fn commit(&mut self, revision: Revision) -> Result<(), Error> {
-        self.table.commit(Progress { revision, ..self.tip }).await?;
+    /// Returns the flaws that the rows have.
+    async fn put(&self, mut entries: Vec<Entry>) -> Result<BTreeSet<Flaw>, Error> {
+        let inputs = self.source.open(&mut entries, jsonb::fits).await?;
+        let rows =
+            Vec::from_iter(entries.iter().zip(inputs).map(|(entry, it)| Row::new(entry, it.flaw)));
+        self.table.put(&rows).await?;
+        Ok(rows.iter().filter_map(|it| it.flaw).collect())
+    }
+
+    async fn commit(&mut self, revision: Revision, secrets: Option<String>) -> Result<(), Error> {
+        if let Some(seals) = self.source.opened_seals().filter(|it| self.said.insert(it.clone())) {
+            note(&seals);
+        }
+        self.table.commit(Progress { revision, ..self.tip }, secrets).await?;
         self.revision = Some(revision);
         Ok(())
     }
+}
+
+fn has_envelope(value: &[u8]) -> bool {
+    let json = str::from_utf8(value).map(jsonb::without_lone_surrogates).unwrap_or_default();
+    is_marked(value) || !envelopes_in(json.as_bytes()).is_empty()
 }
 
 /// The ledger's revision with a block whose hash covers it, and whether it is proven to continue a known state. It is not if

@@ -3,11 +3,14 @@
 //! All progress lives in the database, and changes in the same transaction as the rows. So every failure has the same remedy:
 //! connect again, and go on from what the database says.
 
+mod certificate;
 mod connection;
 mod error;
 mod following;
+mod row;
 mod settings;
 mod table;
+mod tls;
 
 use clap::Args;
 use conclave_config::ExitCode;
@@ -15,7 +18,7 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt as _;
 use std::time::Duration;
 
-use super::source::Source;
+use super::source::{Decryption, Source};
 use crate::cli::common::{Common, closing};
 use crate::cli::output::{Failure, note, warn};
 use error::Error;
@@ -34,15 +37,14 @@ const RETRY: Duration = Duration::from_secs(1);
 pub(crate) struct Mirror {
     /// The beginning of the keys, such as invoices/inv/rows/
     prefix: OsString,
-    /// The database: postgresql://USER@HOST/NAME. PGPASSWORD, PGSSLMODE and the like supply what it leaves out
+    /// The database: postgresql://USER@HOST/NAME, or keywords as in 'service=reports'. PGPASSWORD, PGSSLMODE and the like supply what it leaves out
     #[arg(long, value_name = "URL")]
     to: String,
     /// The table, as NAME or SCHEMA.NAME [default: the prefix, as in invoices_inv_rows]
     #[arg(long, value_name = "NAME", value_parser = Name::parse)]
     table: Option<Name>,
-    /// Decrypts the sealed values and inputs that this home can read
-    #[arg(long)]
-    decrypt: bool,
+    #[command(flatten)]
+    decryption: Decryption,
     /// Lists all keys again, also if the ledger went back
     #[arg(long)]
     reload: bool,
@@ -71,8 +73,11 @@ impl Mirror {
             .map_err(Failure::invalid)?;
         let no_follow = self.no_follow;
         let mirror = async {
-            let source =
-                Source::new(&common.connect()?, self.prefix.as_bytes().to_vec(), self.decrypt);
+            let source = Source::new(
+                &common.connect()?,
+                self.prefix.as_bytes().to_vec(),
+                self.decryption.clone(),
+            );
             closing(&source.client, self.persist(&source, &settings, &name))
                 .await
                 .map(|()| ExitCode::Ok)

@@ -3,22 +3,29 @@
 use conclave_client_lib::text::escaped;
 use conclave_config::ExitCode;
 use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::kv::call::{Entry, Revision};
-use conclave_crypto::envelope::MARK;
+use conclave_consensus::execution::kv::call::Revision;
 use conclave_crypto::{Digest, digest};
-use conclave_records::jsonb;
+use serde_json::json;
+use std::collections::BTreeSet;
 use std::fmt;
+use std::sync::atomic::{AtomicI64, Ordering};
 use tokio_postgres::Client;
 use tokio_postgres::error::SqlState;
+use tokio_postgres::types::ToSql;
 
 use super::error::Error;
-use crate::cli::copies::source::Source;
+use super::row::{Row, as_text};
+use crate::cli::copies::flaw::Flaw;
+use crate::cli::copies::source::{Decryption, Source};
 use crate::cli::output::Failure;
 
 const SUFFIX: &str = "_mirror";
 
 /// PostgreSQL cuts a longer name in silence.
 const NAME_BYTES_MAX: usize = 63 - SUFFIX.len();
+
+/// The condition that a row's key is in the first parameter.
+const HAS_KEY: &str = "key_sha256 = ANY (ARRAY(SELECT sha256(k) FROM unnest($1::bytea[]) k))";
 
 /// The name of a table. It has only characters that mean nothing between quotation marks.
 #[derive(Clone, Debug)]
@@ -35,6 +42,17 @@ pub(super) struct Progress {
     pub(super) block: Digest,
 }
 
+/// What the last transaction has left.
+#[derive(Clone)]
+struct Stored {
+    progress: Progress,
+    /// Whether the rows were made as this mirror would make them: with its options, and not by an earlier release.
+    is_alike: bool,
+    /// The digest of the secrets with which all rows were decrypted.
+    secrets: Option<String>,
+    incomplete: i64,
+}
+
 /// A connection that holds the lock of a table. Dropping it rolls back an open transaction.
 pub(super) struct Table<'a> {
     database: Client,
@@ -43,8 +61,10 @@ pub(super) struct Table<'a> {
     /// The quoted names of the two tables.
     rows: String,
     state: String,
-    /// The last committed progress, and whether the rows are decrypted; `None` before the table exists.
-    stored: Option<(Progress, bool)>,
+    /// `None` before the table exists.
+    stored: Option<Stored>,
+    /// The number of incomplete rows, as the open transaction sees them.
+    incomplete: AtomicI64,
 }
 
 impl Name {
@@ -97,44 +117,59 @@ impl<'a> Table<'a> {
         }
         let [rows, state] =
             ["", SUFFIX].map(|suffix| format!("{schema}.\"{}{suffix}\"", name.table));
-        let mut table = Self { database, source, name, rows, state, stored: None };
+        let mut table = Self {
+            database,
+            source,
+            name,
+            rows,
+            state,
+            stored: None,
+            incomplete: AtomicI64::new(0),
+        };
         table.lock().await?;
         table.stored = table.read_state().await?;
         Ok(table)
     }
 
     pub(super) fn progress(&self) -> Option<Progress> {
-        self.stored.map(|(progress, _)| progress)
+        self.stored.as_ref().map(|it| it.progress)
     }
 
-    pub(super) fn is_decrypted(&self) -> bool {
-        self.stored.is_some_and(|(_, is_decrypted)| is_decrypted)
+    /// Whether this mirror can go on from the rows that the table has.
+    pub(super) fn is_alike(&self) -> bool {
+        self.stored.as_ref().is_some_and(|it| it.is_alike)
+    }
+
+    /// The digest of the secrets with which all rows were decrypted.
+    pub(super) fn secrets(&self) -> Option<String> {
+        self.stored.as_ref()?.secrets.clone()
+    }
+
+    pub(super) fn is_complete(&self) -> bool {
+        self.stored.as_ref().is_none_or(|it| it.incomplete == 0)
     }
 
     /// Warnings about rows that a sum over the table would miss.
     pub(super) async fn remarks(&self) -> Result<Vec<String>, Error> {
-        let counts = format!(
-            "SELECT count(*), count(*) FILTER (WHERE position($1::bytea IN value_bytes) = 1), count(*) FILTER (WHERE value_text LIKE '{{%') FROM {}",
-            self.rows
-        );
-        let counts = self.database.query_one(&counts, &[&&MARK[..]]).await?;
-        let (all, sealed, odd): (i64, i64, i64) =
-            (counts.try_get(0)?, counts.try_get(1)?, counts.try_get(2)?);
-        let remarks = [
-            (all == 0).then(|| "no key has this prefix".to_owned()),
-            (sealed > 0).then(|| format!("{}: {sealed}", self.source.sealed_values())),
-            (odd > 0).then(|| {
-                format!("objects that are in value_text, since jsonb cannot hold them: {odd}")
-            }),
-        ];
-        Ok(remarks.into_iter().flatten().collect())
+        let counts =
+            format!("SELECT incomplete, count(*) FROM {} GROUP BY 1 ORDER BY 1", self.rows);
+        let counts = self.database.query(&counts, &[]).await?;
+        let mut remarks =
+            Vec::from_iter(counts.is_empty().then(|| "no key has this prefix".to_owned()));
+        for found in counts {
+            let (mark, count): (Option<&str>, i64) = (found.try_get(0)?, found.try_get(1)?);
+            let flaw = Flaw::ALL.into_iter().find(|it| Some(it.mark()) == mark);
+            remarks.extend(flaw.map(|it| format!("{}: {count}", self.source.rows_with(it))));
+        }
+        Ok(remarks)
     }
 
     /// Begins a transaction. The first one makes the tables, so that nobody sees them before they show a revision.
     pub(super) async fn begin(&self) -> Result<(), Error> {
         let Self { database, rows, state, .. } = self;
         database.batch_execute("BEGIN").await?;
-        if self.stored.is_some() {
+        if let Some(stored) = &self.stored {
+            self.incomplete.store(stored.incomplete, Ordering::Relaxed);
             return Ok(());
         }
         // A key may be too long for a B-tree, so the primary key is its hash.
@@ -147,6 +182,7 @@ impl<'a> Table<'a> {
             DELETE FROM {state}"
         );
         database.batch_execute(&tables).await?;
+        self.add_columns().await?;
         let first = format!(
             "INSERT INTO {state} (cluster, prefix, conclave_table) VALUES ($1, $2, to_regclass($3))"
         );
@@ -156,74 +192,102 @@ impl<'a> Table<'a> {
             .map(drop)?)
     }
 
+    /// Adds the columns that the tables of release 0.7 lack.
+    async fn add_columns(&self) -> Result<(), Error> {
+        let Self { database, rows, state, .. } = self;
+        let columns = format!(
+            "ALTER TABLE {rows} ADD IF NOT EXISTS incomplete text;
+            ALTER TABLE {state} ADD IF NOT EXISTS incomplete bigint, ADD IF NOT EXISTS secrets text, ADD IF NOT EXISTS options text"
+        );
+        Ok(database.batch_execute(&columns).await?)
+    }
+
     /// TRUNCATE would block readers, and show an empty table to those with an older snapshot.
     pub(super) async fn clear(&self) -> Result<(), Error> {
+        self.incomplete.store(0, Ordering::Relaxed);
         Ok(self.database.batch_execute(&format!("DELETE FROM {}", self.rows)).await?)
     }
 
+    /// Takes the rows of these keys out of the count of incomplete ones, before they are deleted or written again.
+    pub(super) async fn uncount(&self, keys: &[&[u8]]) -> Result<(), Error> {
+        if self.incomplete.load(Ordering::Relaxed) > 0 {
+            let count = format!("SELECT count(incomplete) FROM {} WHERE {HAS_KEY}", self.rows);
+            self.incomplete.fetch_sub(
+                self.database.query_one(&count, &[&keys]).await?.try_get(0)?,
+                Ordering::Relaxed,
+            );
+        }
+        Ok(())
+    }
+
     pub(super) async fn delete(&self, keys: Vec<&[u8]>) -> Result<(), Error> {
-        let delete = format!(
-            "DELETE FROM {} WHERE key_sha256 = ANY (ARRAY(SELECT sha256(k) FROM unnest($1::bytea[]) k))",
-            self.rows
-        );
+        let delete = format!("DELETE FROM {} WHERE {HAS_KEY}", self.rows);
         Ok(self.database.execute(&delete, &[&keys]).await.map(drop)?)
     }
 
-    /// Writes entries with different keys. A key or value goes into the first column that can hold it: JSON, text or bytes.
-    pub(super) async fn put(&self, entries: &[Entry]) -> Result<(), Error> {
+    /// Writes rows with different keys. A key goes into the first column that can hold it: text or bytes.
+    pub(super) async fn put(&self, rows: &[Row<'_>]) -> Result<(), Error> {
         let upsert = format!(
-            "INSERT INTO {} (key_sha256, key, key_bytes, value, value_text, value_bytes, version, revision)
+            "INSERT INTO {} (key_sha256, key, key_bytes, value, value_text, value_bytes, incomplete, version, revision)
             SELECT sha256(k), CASE WHEN k_is_text THEN convert_from(k, 'UTF8') END, CASE WHEN NOT k_is_text THEN k END,
-                CASE kind WHEN 'json' THEN convert_from(v, 'UTF8')::jsonb END, CASE kind WHEN 'text' THEN convert_from(v, 'UTF8') END,
-                CASE kind WHEN 'bytes' THEN v END, version, revision
-            FROM unnest($1::bytea[], $2::boolean[], $3::bytea[], $4::text[], $5::bigint[], $6::bigint[])
-                AS given (k, k_is_text, v, kind, version, revision)
-            ON CONFLICT (key_sha256) DO UPDATE SET (value, value_text, value_bytes, version, revision) =
-                (excluded.value, excluded.value_text, excluded.value_bytes, excluded.version, excluded.revision)",
+                j::jsonb, t, b, incomplete, version, revision
+            FROM unnest($1::bytea[], $2::boolean[], $3::text[], $4::text[], $5::bytea[], $6::text[], $7::bigint[], $8::bigint[])
+                AS given (k, k_is_text, j, t, b, incomplete, version, revision)
+            ON CONFLICT (key_sha256) DO UPDATE SET (value, value_text, value_bytes, incomplete, version, revision) =
+                (excluded.value, excluded.value_text, excluded.value_bytes, excluded.incomplete, excluded.version, excluded.revision)",
             self.rows
         );
-        let kind = |value| {
-            as_text(value).map_or("bytes", |it| if jsonb::fits(it) { "json" } else { "text" })
-        };
-        let (keys, are_text): (Vec<_>, Vec<_>) =
-            entries.iter().map(|it| (&it.key, as_text(&it.key).is_some())).unzip();
-        let (values, kinds): (Vec<_>, Vec<_>) =
-            entries.iter().map(|it| (&it.value, kind(&it.value))).unzip();
-        let (versions, revisions): (Vec<_>, Vec<_>) = entries
-            .iter()
-            .map(|it| (it.version.cast_signed(), it.mod_revision.0.cast_signed()))
-            .unzip();
-        Ok(self
-            .database
-            .execute(&upsert, &[&keys, &are_text, &values, &kinds, &versions, &revisions])
-            .await
-            .map(drop)?)
+        let columns: [&(dyn ToSql + Sync); _] = [
+            &Vec::from_iter(rows.iter().map(|it| &it.entry.key)),
+            &Vec::from_iter(rows.iter().map(|it| as_text(&it.entry.key).is_some())),
+            &Vec::from_iter(rows.iter().map(|it| it.json.as_deref())),
+            &Vec::from_iter(rows.iter().map(|it| it.text)),
+            &Vec::from_iter(rows.iter().map(|it| it.bytes)),
+            &Vec::from_iter(rows.iter().map(|it| it.flaw.map(Flaw::mark))),
+            &Vec::from_iter(rows.iter().map(|it| it.entry.version.cast_signed())),
+            &Vec::from_iter(rows.iter().map(|it| it.entry.mod_revision.0.cast_signed())),
+        ];
+        self.incomplete
+            .fetch_add(rows.iter().map(|it| i64::from(it.flaw.is_some())).sum(), Ordering::Relaxed);
+        Ok(self.database.execute(&upsert, &columns).await.map(drop)?)
     }
 
     /// Commits only if the tables are as this mirror left them. The lock does not keep a user from restoring a dump.
-    pub(super) async fn commit(&mut self, progress: Progress) -> Result<(), Error> {
+    pub(super) async fn commit(
+        &mut self,
+        progress: Progress,
+        secrets: Option<String>,
+    ) -> Result<(), Error> {
         let update = format!(
-            "UPDATE {} SET (revision, height, block, decrypted, updated) = ($1, $2, $3, $4, now())
-            WHERE revision IS NOT DISTINCT FROM $5 AND conclave_table = to_regclass($6)",
+            "UPDATE {} SET (revision, height, block, decrypted, incomplete, secrets, options, updated) = ($1, $2, $3, $4, $5, $6, $7, now())
+            WHERE revision IS NOT DISTINCT FROM $8 AND conclave_table = to_regclass($9)",
             self.state
         );
-        let [revision, height] = [progress.revision.0, progress.height.0].map(u64::cast_signed);
-        let (block, before) =
-            (progress.block.to_string(), self.progress().map(|it| it.revision.0.cast_signed()));
-        if self
-            .database
-            .execute(
-                &update,
-                &[&revision, &height, &block, &self.source.decrypts, &before, &self.rows],
-            )
-            .await?
-            != 1
-        {
+        let incomplete = self.incomplete.load(Ordering::Relaxed);
+        let values: [&(dyn ToSql + Sync); _] = [
+            &progress.revision.0.cast_signed(),
+            &progress.height.0.cast_signed(),
+            &progress.block.to_string(),
+            &self.source.decryption.decrypt,
+            &incomplete,
+            &secrets,
+            &self.options(progress.revision),
+            &self.progress().map(|it| it.revision.0.cast_signed()),
+            &self.rows,
+        ];
+        if self.database.execute(&update, &values).await? != 1 {
             return Err(self.contended());
         }
         self.database.batch_execute("COMMIT").await?;
-        self.stored = Some((progress, self.source.decrypts));
+        self.stored = Some(Stored { progress, is_alike: true, secrets, incomplete });
         Ok(())
+    }
+
+    /// A digest of the options that shape the rows. It covers the revision, since release 0.7 would advance that alone.
+    fn options(&self, revision: Revision) -> String {
+        let Decryption { decrypt, only_seal } = &self.source.decryption;
+        let options = json!([revision.0, decrypt, BTreeSet::from_iter(only_seal)]).to_string();
+        digest("mirror-options", &[options.as_bytes()]).to_string()
     }
 
     /// The lock ends with its session. The server needs a moment to notice a killed mirror, and probes for one that has vanished.
@@ -244,7 +308,7 @@ impl<'a> Table<'a> {
         })
     }
 
-    async fn read_state(&self) -> Result<Option<(Progress, bool)>, Error> {
+    async fn read_state(&self) -> Result<Option<Stored>, Error> {
         let Self { database, name, rows, state, .. } = self;
         let refused = |why: &str| {
             Error::refused(format!("the table {name}{why}; choose another one with --table"))
@@ -287,7 +351,18 @@ impl<'a> Table<'a> {
             height: Sequence(number("height")?),
             block,
         };
-        Ok(Some((progress, stored.try_get("decrypted")?)))
+        if stored.columns().iter().all(|it| it.name() != "options") {
+            self.add_columns().await?;
+        }
+        let text = |column| stored.try_get::<_, String>(column).ok();
+        let is_alike = text("options") == Some(self.options(progress.revision))
+            && stored.try_get::<_, bool>("decrypted")? == self.source.decryption.decrypt;
+        Ok(Some(Stored {
+            progress,
+            is_alike,
+            secrets: text("secrets"),
+            incomplete: stored.try_get("incomplete").unwrap_or(0),
+        }))
     }
 
     fn cluster(&self) -> String {
@@ -304,8 +379,4 @@ impl<'a> Table<'a> {
             ),
         ))
     }
-}
-
-fn as_text(bytes: &[u8]) -> Option<&str> {
-    str::from_utf8(bytes).ok().filter(|text| !text.contains('\0'))
 }

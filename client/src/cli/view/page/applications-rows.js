@@ -47,7 +47,7 @@ export function openRows({ application, prefix }) {
     say("Exporting…");
     try {
       const response = await call("tables/export", asked());
-      const remarks = response.headers.get("conclave-remarks");
+      const remarks = decodeURIComponent(response.headers.get("conclave-remarks") ?? "");
       download(name, await response.blob());
       say(`Saved ${name}${remarks && `; ${remarks}`}.`);
     } catch (error) {

@@ -1,0 +1,38 @@
+//! The reasons why a copy lacks something of a value.
+
+/// What a row lacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Flaw {
+    SealedValue,
+    MalformedJson,
+    UnfitInput,
+    ReplacedField,
+    SealedInput,
+}
+
+impl Flaw {
+    pub(super) const ALL: [Self; 5] = [
+        Self::SealedValue,
+        Self::MalformedJson,
+        Self::UnfitInput,
+        Self::ReplacedField,
+        Self::SealedInput,
+    ];
+
+    /// The flaw of a value that is not JSON, if it was meant to be an object. A sum over a field would skip it.
+    pub(super) fn of_text(value: &[u8]) -> Option<Self> {
+        let value = value.strip_prefix("\u{feff}".as_bytes()).unwrap_or(value);
+        value.trim_ascii_start().starts_with(b"{").then_some(Self::MalformedJson)
+    }
+
+    /// The words in the row.
+    pub(super) fn mark(self) -> &'static str {
+        match self {
+            Self::SealedValue => "sealed value",
+            Self::MalformedJson => "malformed JSON",
+            Self::UnfitInput => "unfit input",
+            Self::ReplacedField => "replaced field",
+            Self::SealedInput => "sealed input",
+        }
+    }
+}

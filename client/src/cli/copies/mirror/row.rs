@@ -1,0 +1,47 @@
+//! Chooses the columns that hold a value.
+
+use conclave_consensus::execution::kv::call::Entry;
+use conclave_crypto::envelope::is_marked;
+use conclave_records::jsonb;
+use std::borrow::Cow;
+
+use crate::cli::copies::flaw::Flaw;
+
+/// The columns of one key. JSON that had to change is also kept as text.
+pub(super) struct Row<'a> {
+    pub(super) entry: &'a Entry,
+    pub(super) json: Option<Cow<'a, str>>,
+    pub(super) text: Option<&'a str>,
+    pub(super) bytes: Option<&'a [u8]>,
+    pub(super) flaw: Option<Flaw>,
+}
+
+impl<'a> Row<'a> {
+    /// The row of an entry whose inputs have this flaw.
+    pub(super) fn new(entry: &'a Entry, of_inputs: Option<Flaw>) -> Self {
+        let (value, text) = (&entry.value[..], as_text(&entry.value));
+        // A lone `null` would pass for the value itself.
+        let json = text
+            .and_then(jsonb::fitted)
+            .filter(|it| !matches!(it, Cow::Owned(it) if it.trim() == "null"));
+        let flaw = match &json {
+            Some(Cow::Borrowed(_)) => None,
+            Some(Cow::Owned(_)) => Some(Flaw::ReplacedField),
+            None if is_marked(value) => Some(Flaw::SealedValue),
+            None if text.is_some_and(|it| jsonb::fitted(it).is_some()) => Some(Flaw::ReplacedField),
+            None => Flaw::of_text(value),
+        };
+        Self {
+            entry,
+            text: text.filter(|_| !matches!(json, Some(Cow::Borrowed(_)))),
+            bytes: text.is_none().then_some(value),
+            json,
+            flaw: flaw.into_iter().chain(of_inputs).min(),
+        }
+    }
+}
+
+/// The bytes as a column of text holds them, if one can.
+pub(super) fn as_text(bytes: &[u8]) -> Option<&str> {
+    str::from_utf8(bytes).ok().filter(|text| !text.contains('\0'))
+}
