@@ -13,6 +13,7 @@ use conclave_consensus::common::types::{ReplicaId, Timestamp};
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::mistake;
 use std::sync::Arc;
+use std::time::UNIX_EPOCH;
 
 pub use conclave_consensus::agreement::raft::Adopted;
 
@@ -25,8 +26,9 @@ pub fn adopt(
     id: ReplicaId,
     journals: Vec<Vec<(JournalKey, Vec<u8>)>>,
 ) -> Result<Adopted, String> {
-    let adopted =
-        Raft::adopt(genesis, journals).map_err(|error| format!("a pack is of no use: {error}"))?;
+    let now = Timestamp(UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64);
+    let adopted = Raft::adopt_at(genesis, journals, now)
+        .map_err(|error| format!("a pack is of no use: {error}"))?;
     if !adopted.voters.contains(&id) {
         return Err(format!(
             "replica {id} has no vote in the survivors' log; let the voters adopt it, and then replace this replica"

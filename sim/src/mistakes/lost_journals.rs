@@ -67,6 +67,12 @@ pub(super) const ALL: &[Mistake] = &[
         &[RAFT],
     ),
     mistake(
+        "raft-adoptions-share-a-term",
+        "a second adoption of the same log uses the terms of the first",
+        &["log matching", "election safety"],
+        &[RAFT],
+    ),
+    mistake(
         "raft-shorter-log-adopted",
         "any log of the newest term is adopted",
         &[KEPT],

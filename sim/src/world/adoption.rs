@@ -9,8 +9,7 @@ use crate::check::raft::Log;
 use crate::engine::Simulated;
 use crate::node::Node;
 use crate::node::home::Standing;
-use conclave_config::home::restoring::{self, Adopted};
-use conclave_consensus::agreement::raft::verify_proof;
+use conclave_consensus::agreement::raft::{Adopted, Raft, verify_proof};
 use conclave_consensus::common::types::{ReplicaId, Sequence};
 use conclave_crypto::reached;
 
@@ -67,9 +66,8 @@ impl<E: Simulated> World<E> {
         let pack = |node: &Node<E>| Some((ReplicaId(node.id), node.journal.read(0).ok()?));
         let (packed, journals): (Vec<_>, Vec<_>) =
             self.nodes.iter().filter(has_pack).filter_map(pack).unzip();
-        let adopt =
-            |id: &u16| restoring::adopt(&self.fabric.genesis, ReplicaId(*id), journals.clone());
-        let adopted = victims.iter().map(adopt).collect::<Result<Vec<_>, _>>().ok()?.pop()?;
-        adopted.has_member(packed[adopted.source]).then_some(adopted)
+        let adopted = Raft::adopt_at(&self.fabric.genesis, journals, self.fabric.wall(0)).ok()?;
+        let all_vote = victims.iter().all(|id| adopted.voters.contains(&ReplicaId(*id)));
+        (all_vote && adopted.has_member(packed[adopted.source])).then_some(adopted)
     }
 }

@@ -6,7 +6,7 @@ use super::record::{self, ReplicaList, TermAndVote};
 use super::recovery::{Journal, RecoverError};
 use crate::agreement::engine::{JournalKey, Record};
 use crate::common::membership::Genesis;
-use crate::common::types::{ReplicaId, Sequence, Term};
+use crate::common::types::{ReplicaId, Sequence, Term, Timestamp};
 use crate::common::wire;
 use conclave_crypto::mistake;
 use std::collections::BTreeSet;
@@ -61,6 +61,19 @@ impl Raft {
         genesis: &Genesis,
         journals: Vec<Vec<(JournalKey, Vec<u8>)>>,
     ) -> Result<Adopted, RecoverError> {
+        Self::adopt_at(genesis, journals, Timestamp(0))
+    }
+
+    /// As [`Self::adopt`], and skips one more term for each millisecond of the clock. A survivor may never have heard of an earlier
+    /// adoption of its log. The replicas of that one have held fewer elections than milliseconds have passed since.
+    ///
+    /// # Errors
+    /// As [`Self::adopt`].
+    pub fn adopt_at(
+        genesis: &Genesis,
+        journals: Vec<Vec<(JournalKey, Vec<u8>)>>,
+        now: Timestamp,
+    ) -> Result<Adopted, RecoverError> {
         let (mut term, mut logs) = (Term::default(), Vec::new());
         for journal in journals.into_iter().map(|records| Journal(records.into_iter().collect())) {
             term = term
@@ -84,9 +97,10 @@ impl Raft {
         let terms = (base.0 + 1..=last.0)
             .filter_map(|index| Some(log.position(Sequence(index))?.term))
             .collect();
+        let skipped = if mistake!("raft-adoptions-share-a-term") { 0 } else { now.0 };
         let term = term
             .0
-            .checked_add(TERMS_SKIPPED)
+            .checked_add(TERMS_SKIPPED.saturating_add(skipped))
             .ok_or(RecoverError::Damaged(record::TERM_AND_VOTE))?;
         journal.0.insert(
             record::TERM_AND_VOTE,
