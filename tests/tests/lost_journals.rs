@@ -112,6 +112,9 @@ fn two_raft_replicas_adopt_the_log_of_the_third() {
     adopt(1, "pack").exits(3).says(&["--accept-loss"]);
     adopt(1, "cut --accept-loss").exits(3).says(&["cut has no intact journal"]);
     (1..3).for_each(|id| drop(adopt(id, "pack --accept-loss").succeeds()));
+    let report =
+        sh(&cluster, "conclave-node recover net/node? --out state.jsonl -w json").succeeds();
+    assert_eq!(report.json()["complete"], false, "a copy of a journal is no second witness");
 
     cluster.start_all();
     cluster.wait_ready();
@@ -138,7 +141,14 @@ fn neither_adoption_nor_deletion_drops_the_blocks_of_a_surviving_disk() {
     repair(&cluster, 1, "adopt pack --accept-loss")
         .exits(3)
         .says(&["net/node1/data/ledger has block"]);
-    repair(&cluster, 2, "adopt pack --accept-loss").exits(3).says(&["replica 3 has no vote"]);
+    repair(&cluster, 2, "adopt pack --accept-loss").exits(3).says(&["replica 3 may have"]);
+    sh(
+        &cluster,
+        "rm -r net/node3/data/journal; conclave-node repair pack --home net/node3 >ledger",
+    )
+    .succeeds();
+    repair(&cluster, 2, "adopt pack ledger --accept-loss").exits(3).says(&["ledger has block"]);
+    repair(&cluster, 2, "adopt ledger --accept-loss").exits(3).says(&["no pack has a journal"]);
 
     // The operators give the write up.
     repair(&cluster, 1, "set-ledger-aside").succeeds();
@@ -151,6 +161,21 @@ fn neither_adoption_nor_deletion_drops_the_blocks_of_a_surviving_disk() {
     cluster.wait_settled(cluster.height());
     repair(&cluster, 1, "delete-old-ledgers").exits(3).says(&["set-aside-1 has block"]);
     repair(&cluster, 1, "delete-old-ledgers --force").succeeds();
+}
+
+#[test]
+fn an_adoption_among_five_asks_for_the_voters_that_may_have_survived() {
+    let mut cluster = Cluster::start_with(&Setup { replicas: 5, ..Setup::raft() });
+    cluster.wait_settled(cluster.height());
+    cluster.stop_all();
+    cluster.nodes[2..].iter().for_each(|node| node.wipe());
+    sh(&cluster, "for n in 0 1; do conclave-node repair pack --home net/node$n >$n; done")
+        .succeeds();
+    let adopt = |words: &str| {
+        sh(&cluster, &format!("conclave-node repair adopt {words} --accept-loss --home net/node2"))
+    };
+    adopt("0").exits(3).says(&["replicas 1,3,4 may have later writes"]);
+    adopt("0 1").succeeds();
 }
 
 #[test]

@@ -147,11 +147,15 @@ pub fn run(args: InitArgs) -> Result<(), CommandError> {
                 "without --members the key was checked against the genesis alone, and may be from before a rotation"
             )?;
         }
-        return Ok(writeln!(
-            out,
-            "it keeps its owner; repeat any changes that you had made in node.toml\n\
-             if it was independent, run `conclave-node independent` before you start it, or it trusts the others"
-        )?);
+        writeln!(out, "it keeps its owner; repeat any changes that you had made in node.toml")?;
+        // Only crash-only replicas adopt a log, and those are never independent.
+        if !args.for_adoption {
+            writeln!(
+                out,
+                "if it was independent, run `conclave-node independent` before you start it, or it trusts the others"
+            )?;
+        }
+        return Ok(());
     }
     let founding = args.founding.assemble()?;
     let genesis = founding

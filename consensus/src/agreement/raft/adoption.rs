@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 
 /// More terms than the lost replicas can have used without the survivors. If both histories shared a term, an old disk that
 /// returns would take the other history's entries for its own.
-const TERMS_SKIPPED: u64 = 1 << 32;
+pub(super) const TERMS_SKIPPED: u64 = 1 << 32;
 
 /// A copy of a survivor's journal, in a term that no replica has seen.
 #[derive(Debug)]
@@ -29,8 +29,8 @@ pub struct Adopted {
     pub records: Vec<Record>,
     /// The learners and observers that this journal knows. Their logs may be longer.
     pub learners: Vec<ReplicaId>,
-    /// The entry before the first one of the log, which is committed.
-    base: Sequence,
+    /// The entry before the first one of the log. Only a ledger has the blocks up to there.
+    pub base: Sequence,
     /// The terms of the entries above it.
     terms: Vec<Term>,
 }

@@ -1,8 +1,9 @@
 //! Reads the journal of a stopped replica without starting an engine.
 
 use super::Raft;
+use super::adoption::TERMS_SKIPPED;
 use super::message::change_of;
-use super::record::{self, ReplicaList};
+use super::record::{self, ReplicaList, TermAndVote};
 use super::recovery::{Journal, RecoverError, position_of};
 use crate::agreement::engine::{Committed, JournalKey};
 use crate::agreement::journaled::{Journaled, JournaledBatch, Standing};
@@ -24,8 +25,11 @@ impl Raft {
     ) -> Result<Journaled, RecoverError> {
         let journal = Journal(journal.into_iter().collect());
         let log = journal.log()?;
+        let term = journal.read::<TermAndVote>(record::TERM_AND_VOTE)?.unwrap_or_default().term;
+        // Until a leader appends to it, an adopted log is a copy of a survivor's, and says nothing of this replica's own.
+        let is_adopted = term.0.saturating_sub(log.last().term.0) >= TERMS_SKIPPED;
         let mut found = Journaled {
-            has_all_votes: journal.0.contains_key(&record::INITIAL),
+            has_all_votes: journal.0.contains_key(&record::INITIAL) && !is_adopted,
             decided_through: log.base().index,
             ..Journaled::default()
         };

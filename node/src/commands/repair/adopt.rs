@@ -1,25 +1,26 @@
 //! `repair adopt`: gives a replica that cannot rejoin the journal of a survivor. It then fetches the ledger from that survivor.
 
 use super::old_ledgers::set_ledger_aside;
-use super::{PACK_DIRECTORY, failed};
-use crate::commands::ledger::{Home, height, unreadable};
-use crate::commands::{CommandError, open_input, tell};
-use crate::journal::{self, Journal, Layout, Records};
+use super::pack::{self, LastBlock, Pack};
+use super::{failed, stopped};
+use crate::commands::{CommandError, tell};
+use crate::journal::{self, Journal, Layout};
+use crate::storage::Kind;
 use crate::storage::place::is_vacant;
-use crate::storage::{Kind, OpenError};
 use conclave_config::ExitCode;
+use conclave_config::home::members_file::MembersFile;
 use conclave_config::home::restoring::{self, Adopted};
-use conclave_consensus::common::types::{ReplicaId, Sequence};
-use conclave_consensus::execution::storage::{Table, TableReader as _};
-use std::io;
+use conclave_consensus::common::types::ReplicaId;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 /// Changes nothing until every pack has been read. The journal comes last, so an interrupted command can be repeated.
 pub(super) fn run(
-    home: &Home,
-    packs: &[PathBuf],
+    directory: &Path,
+    paths: &[PathBuf],
     (accepts_loss, without): (bool, &[u16]),
 ) -> Result<String, CommandError> {
+    let home = &stopped(directory)?;
     if home.genesis.faults().replicas_may_lie() {
         return Err(refusal(
             "with this cluster's protocol a replica must not copy another's votes; see `conclave-node rejoin`",
@@ -34,27 +35,55 @@ pub(super) fn run(
         Err(error) if !error.lost() => return Err(error.into()),
         Ok(_) | Err(_) => {}
     }
-    let (packed, journals): (Vec<_>, _) =
-        packs.iter().map(|pack| journal_in(pack, home)).collect::<Result<_, _>>()?;
+    let (mut survivors, mut journals, mut others) = (Vec::new(), Vec::new(), Vec::new());
+    for path in paths {
+        let mut pack = pack::read(path, home)?;
+        let journal = pack.journal.take();
+        if journal.is_some() { &mut survivors } else { &mut others }.push((path.as_path(), pack));
+        journals.extend(journal);
+    }
+    if journals.is_empty() {
+        return Err(refusal("no pack has a journal; see `conclave-node recover`"));
+    }
     let adopted = restoring::adopt(&home.genesis, home.replica, journals).map_err(refusal)?;
-    let (source, last) = (packs[adopted.source].display(), adopted.last);
-    if let Some(height) = block_beyond(home, &adopted)? {
-        return Err(refusal(format!(
-            "{} has block {height}, which the log of {source} lacks, so adopting would lose acknowledged writes; to keep them, see \
-             `conclave-node recover`, and to give them up, run `repair set-ledger-aside` first",
-            home.path(Kind::Ledger).display()
-        )));
+    let (source, last) = (survivors[adopted.source].0.display(), adopted.last);
+    let refuse_beyond = |place: &Path, block: &LastBlock, giving_up: &str| {
+        // A ledger executes only committed entries.
+        if adopted.includes(block.height, &block.proof) {
+            return Ok(());
+        }
+        Err(refusal(format!(
+            "{} has block {}, which the log of {source} lacks, so adopting would lose acknowledged writes; to keep them, see \
+             `conclave-node recover`, and to give them up, {giving_up}",
+            place.display(),
+            block.height
+        )))
+    };
+    refuse_beyond(
+        &home.path(Kind::Ledger),
+        &LastBlock::of(home)?,
+        "run `repair set-ledger-aside` first",
+    )?;
+    for (path, pack) in survivors.iter().chain(&others) {
+        let Some(block) = &pack.last_block else { continue };
+        refuse_beyond(path, block, "leave that pack out, and name its replica with --without")?;
     }
-    if let Some(id) = packed[adopted.source].filter(|id| !adopted.has_member(*id)) {
+    refuse_unserved(&adopted, &survivors)?;
+    let packed = survivors.iter().chain(&others).filter_map(|(_, pack)| pack.replica);
+    let named = without.iter().map(|id| ReplicaId(*id));
+    let known = BTreeSet::from_iter(packed.chain(named).chain([home.replica]));
+    let mut unknown = may_have_more(
+        &adopted,
+        &survivors,
+        &MembersFile::of_home(directory, &home.genesis).unwrap_or_default(),
+    );
+    unknown.retain(|id| !known.contains(id));
+    if !unknown.is_empty() {
+        let ids = Vec::from_iter(unknown.iter().map(ToString::to_string)).join(",");
+        let (who, their) =
+            if unknown.len() == 1 { ("replica", "its pack") } else { ("replicas", "their packs") };
         return Err(refusal(format!(
-            "{source} is of replica {id}, which was removed and so will not serve its blocks; leave it out, or see `conclave-node \
-             recover` to keep the writes that only it has"
-        )));
-    }
-    let is_missing = |id: &&ReplicaId| !packed.contains(&Some(**id)) && !without.contains(&id.0);
-    if let Some(id) = adopted.learners.iter().find(is_missing) {
-        return Err(refusal(format!(
-            "replica {id} has no vote, but may have later writes; add its pack, or `--without {id}` if its journal is lost too"
+            "{who} {ids} may have later writes; add {their}, or `--without {ids}` if both journal and ledger are lost"
         )));
     }
     if !accepts_loss {
@@ -84,64 +113,43 @@ pub(super) fn run(
     ))
 }
 
-/// The last block of this replica's ledger, if the adopted log does not lead to it. A ledger executes only committed entries.
-fn block_beyond(home: &Home, adopted: &Adopted) -> Result<Option<Sequence>, CommandError> {
-    let ledger = match home.salvaged_ledger() {
-        Err(CommandError::Open(OpenError::Missing { .. } | OpenError::Corrupt { .. })) => {
-            return Ok(None);
-        }
-        opened => opened?,
-    };
-    let last = height(&ledger).map_err(unreadable)?;
-    let proof = ledger.get(Table::Commits, &last.0.to_be_bytes()).map_err(unreadable)?;
-    Ok((!adopted.includes(last, &proof.unwrap_or_default())).then_some(last))
+/// Refuses a log whose blocks no survivor would serve. All adopters set their ledgers aside.
+fn refuse_unserved(adopted: &Adopted, survivors: &[(&Path, Pack)]) -> Result<(), CommandError> {
+    let (path, source) = &survivors[adopted.source];
+    let path = path.display();
+    if let Some(id) = source.replica.filter(|id| !adopted.has_member(*id)) {
+        return Err(refusal(format!(
+            "{path} is of replica {id}, which was removed and so will not serve its blocks; leave it out, or see `conclave-node \
+             recover` to keep the writes that only it has"
+        )));
+    }
+    let base = adopted.base;
+    if survivors.iter().all(|(_, pack)| pack.last_block.as_ref().is_some_and(|it| it.height < base))
+    {
+        return Err(refusal(format!(
+            "the log of {path} begins above block {base}, and no replica with a journal has a ledger that reaches it; keep all \
+             ledgers, and see `conclave-node recover`"
+        )));
+    }
+    Ok(())
 }
 
-/// The replica that has made a pack, if its directory still says so, and the journal in it.
-fn journal_in(pack: &Path, home: &Home) -> Result<(Option<ReplicaId>, Records), CommandError> {
-    let unusable = |why: String| {
-        refusal(format!(
-            "{} has no intact journal of this cluster, as `repair pack` writes it: {why}",
-            pack.display()
-        ))
-    };
-    let (file, directory) = (
-        open_input(pack).map_err(failed(pack))?,
-        tempfile::tempdir().map_err(failed(&std::env::temp_dir()))?,
-    );
-    let replica =
-        unpack_journal(file, directory.path()).map_err(|error| unusable(error.to_string()))?;
-    let found = journal::inspect(directory.path(), &home.genesis.cluster(), &home.resources);
-    let unpacked = directory.path().to_string_lossy();
-    let found = found
-        .map_err(|error| unusable(error.without_advice().replace(&*unpacked, "data/journal")))?;
-    if found.damaged {
-        Err(unusable("its last write is damaged".to_owned()))
-    } else {
-        Ok((replica, found.records))
+/// The replicas that may have survived with a longer log. The adopted log may be too old to know all learners.
+fn may_have_more(
+    adopted: &Adopted,
+    survivors: &[(&Path, Pack)],
+    members: &MembersFile,
+) -> BTreeSet<ReplicaId> {
+    let voters = &adopted.voters;
+    let listed = members.learners.iter().map(|it| it.member.id).filter(|id| !voters.contains(id));
+    let mut replicas = BTreeSet::from_iter(listed.chain(adopted.learners.iter().copied()));
+    // Once a majority survives nobody adopts, so there may be no room for one more survivor.
+    let packed =
+        voters.iter().filter(|id| survivors.iter().any(|(_, it)| it.replica == Some(**id)));
+    if packed.count() < (voters.len() - 1) / 2 {
+        replicas.extend(voters);
     }
-}
-
-/// Takes only the plain files directly in `data/journal`, since another organization has made the archive.
-fn unpack_journal(pack: impl io::Read, into: &Path) -> io::Result<Option<ReplicaId>> {
-    let (mut archive, mut replica) = (tar::Archive::new(io::BufReader::new(pack)), None);
-    for entry in archive.entries()? {
-        let mut entry = entry.map_err(|_| io::Error::other("it is not a whole tar archive"))?;
-        let (path, kind) = (entry.path()?.into_owned(), entry.header().entry_type());
-        if let Some((parent, name)) = path.parent().zip(path.file_name())
-            && parent.ends_with("data/journal")
-            && (kind.is_file() || kind.is_gnu_sparse())
-        {
-            io::copy(&mut entry, &mut std::fs::File::create(into.join(name))?)?;
-            replica = parent
-                .iter()
-                .find_map(|it| it.to_str()?.strip_prefix(PACK_DIRECTORY)?.parse().ok());
-        }
-    }
-    // An archive ends with two empty blocks, of which the first has been read. Without them a cut one would look whole.
-    io::Read::read_exact(&mut archive.into_inner(), &mut [0; 512])
-        .map_err(|_| io::Error::other("it is cut short"))?;
-    Ok(replica.map(ReplicaId))
+    replicas
 }
 
 fn refusal(reason: impl Into<String>) -> CommandError {

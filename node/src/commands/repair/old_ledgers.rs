@@ -50,19 +50,29 @@ pub(super) fn delete(home: &Home, force: bool) -> Result<String, CommandError> {
 
 fn refuse_last_copy(home: &Home, path: &Path, ledger: &RocksStorage) -> Result<(), CommandError> {
     let old = match RocksStorage::open_damaged(Kind::Ledger, path, &home.resources) {
-        Err(OpenError::Missing { .. } | OpenError::Corrupt { .. }) => return Ok(()),
-        opened => opened?.0,
+        Err(OpenError::Missing { .. }) => return Ok(()),
+        Err(OpenError::Corrupt { .. }) => None,
+        opened => Some(opened?.0),
     };
-    // Damage may be why it was set aside, and then no command can read its blocks.
-    let Ok(blocks) = Blocks::of(&old) else { return Ok(()) };
-    let Some(height) = lacked(ledger, &old, blocks).map_err(unreadable)? else { return Ok(()) };
+    let (has, height) = match old.as_ref().and_then(|old| Some((old, Blocks::of(old).ok()?))) {
+        Some((old, blocks)) => ("has", lacked(ledger, old, blocks)),
+        // Damage may be why it was set aside, and RocksDB's tools may still read most of it.
+        None => ("is damaged, but may have", first_gap(ledger)),
+    };
+    let Some(height) = height.map_err(unreadable)? else { return Ok(()) };
     Err(CommandError::new(
         ExitCode::InvalidInput,
         format!(
-            "{} has block {height}, which the replica lacks, so it may be the last copy; let the replica fetch the block, or add --force",
+            "{} {has} block {height}, which the replica lacks, so it may be the last copy; wait in case a peer has the block, or add --force",
             path.display()
         ),
     ))
+}
+
+/// The first old block that this ledger neither has nor has pruned.
+fn first_gap(ledger: &RocksStorage) -> Result<Option<Sequence>, StorageError> {
+    let first = floor(ledger)?.max(Sequence(1));
+    Ok((lowest(ledger)? > first).then_some(first))
 }
 
 /// A block of the old ledger that the present one neither has nor has pruned. Only batches are compared, since a rebuild
