@@ -217,6 +217,14 @@ fn with_raft_an_observer_reports_the_history_that_the_voters_have_pruned() {
 }
 
 #[test]
+fn two_removals_do_not_each_count_on_the_other_replica_to_keep_the_old_blocks() {
+    let cluster = Cluster::start_with(&Setup { replicas: 2, ..Setup::raft() });
+    cluster.wait_owned();
+    cluster.owner(0, &["propose", "remove-replica", "0"]).succeeds();
+    cluster.owner(0, &["propose", "remove-replica", "1"]).exits(5).says(&["may leave too"]);
+}
+
+#[test]
 fn an_observer_supplies_the_blocks_that_the_voters_have_pruned() {
     let (cluster, observer, height) = archived(Setup::default());
     let client = |line: &str| run(&cluster, "client0", line).succeeds();

@@ -4,10 +4,11 @@
 use conclave_client_lib::client::{Client, DetailedStatus};
 use conclave_config::ExitCode;
 use conclave_consensus::common::types::{ReplicaId, Sequence};
-use conclave_consensus::execution::governance::Overview;
+use conclave_consensus::execution::governance::{Governance, Overview, Seating, Step};
+use std::collections::BTreeSet;
 use tokio::time::{Instant, sleep};
 
-use super::checks::SILENCE;
+use super::checks::{self, SILENCE};
 use super::readiness::PAUSE;
 use crate::cli::output::Failure;
 
@@ -30,9 +31,14 @@ pub(super) async fn check(
 ) -> Result<Option<String>, Failure> {
     let patience = SILENCE.min(client.timeout());
     let deadline = Instant::now() + patience;
+    let mut leaving = leaving(&overview.governance);
+    leaving.remove(&leaver);
+    let stays = |id| !leaving.contains(&id);
+    let apart = if leaving.is_empty() { "" } else { "apart from replicas that may leave too, " };
     loop {
         let mut rows = client.detailed_status(patience).await?;
-        for learner in overview.governance.learners.values() {
+        rows.retain(|row| stays(row.replica.member.id));
+        for learner in overview.governance.learners.values().filter(|it| stays(it.member.id)) {
             // Most removals risk nothing, and need not wait for an observer that is down.
             if first_lacked(&rows, leaver, Sequence(1)).is_none() {
                 break;
@@ -47,18 +53,32 @@ pub(super) async fn check(
             }
             Some(Risk::Certain(height)) if !is_accused => {
                 let message = format!(
-                    "only replica {leaver} has block {height}, so old blocks would leave the cluster with it; add its successor \
-                     first, and wait until `conclave doctor` no longer says that it lacks blocks, or add --force"
+                    "{apart}only replica {leaver} has block {height}, so old blocks would leave the cluster with it; add its \
+                     successor first, and wait until `conclave doctor` no longer says that it lacks blocks, or add --force"
                 );
                 return Err(Failure::new(ExitCode::Interrupted, message));
             }
             Some(Risk::Certain(height) | Risk::Possible(height)) => {
                 return Ok(Some(format!(
-                    "no other replica reports block {height}, so keep the ledger of replica {leaver} if you need its old blocks"
+                    "{apart}no other replica reports block {height}, so keep the ledger of replica {leaver} if you need its old blocks"
                 )));
             }
         }
     }
+}
+
+/// The replicas that an open proposal, a waiting successor or a pending change would remove. None of those asks again.
+fn leaving(governance: &Governance) -> BTreeSet<ReplicaId> {
+    let proposed = governance.proposals.iter().filter_map(|it| checks::leaver(&it.motion));
+    let replaced = governance.learners.values().filter_map(|it| match it.seating {
+        Seating::Replacing(replica) => Some(replica),
+        Seating::Voter | Seating::Observer => None,
+    });
+    let pending = governance.pending.iter().filter_map(|it| match it.step {
+        Step::Remove { replica, .. } => Some(replica),
+        Step::Promote(_) | Step::Update { .. } | Step::Limit { .. } => None,
+    });
+    proposed.chain(replaced).chain(pending).collect()
 }
 
 fn risk(rows: &[DetailedStatus], leaver: ReplicaId) -> Option<Risk> {

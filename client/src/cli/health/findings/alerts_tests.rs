@@ -6,8 +6,11 @@ use crate::cli::health::status::tests::row;
 use conclave_client_lib::client::DetailedStatus;
 use conclave_config::Algorithm;
 use conclave_consensus::agreement::evidence::{Accusation, Subject};
+use conclave_consensus::common::dispute::Dispute;
+use conclave_consensus::common::message::Checkpoint;
 use conclave_consensus::common::quorum::Faults;
 use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, View};
+use conclave_crypto::Digest;
 
 const ALERTS: &str = include_str!("../../../../../ops/alerts.yml");
 
@@ -33,7 +36,16 @@ fn while_firing(alert: &str) -> (DetailedStatus, &'static str) {
             "replica-not-ready",
         ),
         "ConclaveLedgerDisputed" => {
-            (saying(r#"{"not_ready":"the ledger is disputed"}"#), "replica-not-ready")
+            let mut row = saying(r#"{"not_ready":"the ledger is disputed"}"#);
+            let checkpoint = Checkpoint {
+                epoch: Epoch(0),
+                height: Sequence(8),
+                header: Digest::ZERO,
+                state_root: Digest::ZERO,
+            };
+            row.details.as_mut().unwrap().dispute =
+                Some(Dispute { checkpoint, others: Vec::new() });
+            (row, "replica-not-ready")
         }
         "ConclaveLedgerDiffers" => (saying(r#"{"ledger_differences":1}"#), "ledger-replaced"),
         "ConclaveSnapshotLacksSpace" => {
@@ -76,7 +88,12 @@ fn each_critical_alert_has_a_finding() {
 
 #[test]
 fn the_alerts_about_a_ledger_have_their_findings_for_an_observer_too() {
-    for alert in ["ConclaveLedgerDiffers", "ConclaveSnapshotLacksSpace"] {
+    for alert in [
+        "ConclaveLedgerDiffers",
+        "ConclaveLedgerDisputed",
+        "ConclaveEvidence",
+        "ConclaveSnapshotLacksSpace",
+    ] {
         let (observer, condition) = while_firing(alert);
         assert_eq!(troubles(&healthy(9), &[observer]), [condition]);
     }

@@ -92,7 +92,7 @@ fn gap(row: &DetailedStatus, rows: &[&DetailedStatus]) -> Option<Finding> {
             )
         }
         None => {
-            "No replica that replies has them any more, so its ledger keeps this gap.".to_owned()
+            "No replica that replies has them any more, so keep the disks of removed replicas and the ledgers that were set aside: they may hold the only copy.".to_owned()
         }
     };
     Some(Finding {

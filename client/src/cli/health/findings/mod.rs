@@ -181,6 +181,11 @@ fn words(text: &str) -> String {
     printable_start(text, WORDS_MAX)
 }
 
+/// The rows of the replicas that have replied.
+fn with_status(rows: &[DetailedStatus]) -> impl Iterator<Item = (&DetailedStatus, &NodeStatus)> {
+    rows.iter().filter_map(|row| Some((row, &**row.replica.status.as_ref().ok()?)))
+}
+
 impl<'a> Cluster<'a> {
     /// The cluster of this genesis, as its present voters report it now.
     pub(crate) fn now(genesis: &Genesis, rows: &'a [DetailedStatus]) -> Self {
@@ -196,8 +201,7 @@ impl<'a> Cluster<'a> {
     }
 
     fn answers(&self) -> impl Iterator<Item = (&'a DetailedStatus, &'a NodeStatus)> {
-        let answer = |row: &'a DetailedStatus| Some((row, &**row.replica.status.as_ref().ok()?));
-        self.rows.iter().filter_map(answer)
+        with_status(self.rows)
     }
 
     /// The details of all voters, learners and observers that have sent them.
@@ -361,7 +365,9 @@ fn not_voting(cluster: &Cluster<'_>, has_groups: bool) -> Vec<Finding> {
         })
     };
     let unexplained = cluster.answers().filter(|(row, _)| !(has_groups && is_disputed(row)));
-    unexplained.filter_map(finding).collect()
+    // It is normal for a learner not to be ready, but not for its ledger to be disputed.
+    let disputed = with_status(cluster.learners).filter(|(row, _)| is_disputed(row));
+    unexplained.chain(disputed).filter_map(finding).collect()
 }
 
 /// Reports replicas whose ledgers are far behind.
@@ -449,7 +455,7 @@ fn partly_connected(cluster: &Cluster<'_>) -> Vec<Finding> {
 /// Reports members against which others hold evidence.
 fn accused(cluster: &Cluster<'_>) -> Vec<Finding> {
     let mut holders: BTreeMap<_, Vec<&DetailedStatus>> = BTreeMap::new();
-    for (row, status) in cluster.answers() {
+    for (row, status) in cluster.answers().chain(with_status(cluster.learners)) {
         for accusation in &status.accusations {
             let held = holders.entry(accusation.culprit).or_default();
             if !held.iter().any(|known| known.replica.member.id == row.replica.member.id) {
