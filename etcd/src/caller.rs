@@ -22,6 +22,16 @@ pub(crate) enum CallerId {
     User(u32),
 }
 
+impl std::fmt::Display for CallerId {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Address(address) => write!(f, "{address}"),
+            Self::Names(names) => write!(f, "{names:?}"),
+            Self::User(uid) => write!(f, "user {uid}"),
+        }
+    }
+}
+
 impl Caller {
     pub(crate) fn id(&self) -> CallerId {
         match self {

@@ -208,7 +208,10 @@ async fn serve_client(gateway: Arc<Gateway>, accepted: Accepted, permit: Permit)
 fn count_connection(gateway: &Gateway, caller: CallerId) -> Option<Permit> {
     let permit = gateway.metrics.connections.take(caller.clone()).ok();
     if permit.is_none() && is_news("connections") {
-        tracing::warn!(?caller, "a connection was closed because too many are open");
+        let open = gateway.metrics.connections.count();
+        tracing::warn!(
+            "a connection of {caller} was closed: {open} are open, and it has its share of the limit, which `ulimit -Hn` may lower"
+        );
     }
     permit
 }

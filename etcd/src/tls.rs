@@ -35,7 +35,9 @@ pub struct Tls(watch::Sender<Loaded>);
 #[derive(Clone)]
 struct Loaded {
     acceptor: TlsAcceptor,
-    clients: Arc<dyn ClientCertVerifier>,
+    authorities: Arc<[CertificateDer<'static>]>,
+    /// It trusts the authorities that are not revoked; `None` if all are.
+    clients: Option<Arc<dyn ClientCertVerifier>>,
     revocations: Arc<Revocations>,
     /// The time in which the gateway's chain is valid.
     valid: Range<SystemTime>,
@@ -67,13 +69,9 @@ impl Tls {
         let chain = certificates(chain).ok_or(TlsError::Certificate)?;
         let valid = validity(&chain).ok_or(TlsError::Certificate)?;
         let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| TlsError::Key)?;
-        let mut roots = RootCertStore::empty();
-        for authority in certificates(authorities).ok_or(TlsError::Authorities)? {
-            roots.add(authority).map_err(|_| TlsError::Authorities)?;
-        }
+        let authorities = certificates(authorities).ok_or(TlsError::Authorities)?;
+        let clients = verifier(&authorities).ok_or(TlsError::Authorities)?;
         let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let clients = WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone());
-        let clients = clients.build().map_err(|_| TlsError::Authorities)?;
         let mut config = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&rustls::version::TLS13])
             .and_then(|config| {
@@ -84,16 +82,22 @@ impl Tls {
         let acceptor = TlsAcceptor::from(Arc::new(config));
         Ok(Self(watch::Sender::new(Loaded {
             acceptor,
-            clients,
+            authorities: authorities.into(),
+            clients: Some(clients),
             revocations: Arc::default(),
             valid,
         })))
     }
 
-    /// The same, which also refuses each client that shows one of these certificates.
+    /// The same, which also refuses each client that relies on one of these certificates.
     #[must_use]
     pub fn with_revocations(self, revocations: Revocations) -> Self {
-        self.0.send_modify(|loaded| loaded.revocations = Arc::new(revocations));
+        self.0.send_modify(|loaded| {
+            // A client need not show an intermediate authority that the gateway has in its file.
+            let valid = loaded.authorities.iter().filter(|it| !revocations.may_contain(it));
+            loaded.clients = verifier(valid);
+            loaded.revocations = Arc::new(revocations);
+        });
         self
     }
 
@@ -172,20 +176,29 @@ impl Admitted {
     /// Logs why not. A resumed handshake checks no certificate, so this checks all again.
     fn is_trusted(&mut self) -> bool {
         let Loaded { clients, revocations, .. } = self.loaded.borrow_and_update().clone();
-        let reason =
-            match clients.verify_client_cert(&self.chain[0], &self.chain[1..], UnixTime::now()) {
-                Err(error) => explain(&error),
-                Ok(_) if self.chain.iter().any(|it| revocations.may_contain(it)) => {
-                    "the client's certificate is revoked".to_owned()
-                }
-                Ok(_) => return true,
-            };
+        let verified = clients
+            .map(|it| it.verify_client_cert(&self.chain[0], &self.chain[1..], UnixTime::now()));
+        let reason = match verified {
+            Some(Err(error)) => explain(&error),
+            Some(Ok(_)) if !self.chain.iter().any(|it| revocations.may_contain(it)) => return true,
+            Some(Ok(_)) | None => "the client's certificate is revoked".to_owned(),
+        };
         let sentence = format!("a connection of {:?} was closed: {reason}", self.names);
         if is_news(&sentence) {
             tracing::warn!(from = %self.from, "{sentence}");
         }
         false
     }
+}
+
+/// Checks clients against these authorities; `None` if there is none, or a malformed one.
+fn verifier<'a>(
+    authorities: impl IntoIterator<Item = &'a CertificateDer<'static>>,
+) -> Option<Arc<dyn ClientCertVerifier>> {
+    let mut roots = RootCertStore::empty();
+    authorities.into_iter().try_for_each(|it| roots.add(it.clone())).ok()?;
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    WebPkiClientVerifier::builder_with_provider(roots.into(), provider).build().ok()
 }
 
 /// The time in which all certificates of a chain are valid, apart from roots, which clients have themselves.

@@ -5,7 +5,7 @@
 
 use rustls::pki_types::{
     AlgorithmIdentifier, CertificateDer, InvalidSignature, ServerName,
-    SignatureVerificationAlgorithm,
+    SignatureVerificationAlgorithm, UnixTime,
 };
 use std::net::IpAddr;
 use x509_cert::der::asn1::{Any, Ia5String, OctetString};
@@ -13,7 +13,7 @@ use x509_cert::der::oid::AssociatedOid as _;
 use x509_cert::der::{self, Decode as _, Encode as _, Tag, TagNumber, Tagged as _};
 use x509_cert::ext::Extension;
 use x509_cert::ext::pkix::name::GeneralName;
-use x509_cert::ext::pkix::{BasicConstraints, SubjectAltName};
+use x509_cert::ext::pkix::{BasicConstraints, KeyUsage, SubjectAltName};
 use x509_cert::{Certificate, TbsCertificate, Version};
 
 const VERSION: Tag = Tag::ContextSpecific { constructed: true, number: TagNumber(0) };
@@ -69,6 +69,34 @@ impl Modernized {
     }
 }
 
+/// Whether a trusted certificate may sign others now. webpki takes that for granted, and libpq does not.
+pub(super) fn is_authority(certificate: &[u8], now: UnixTime) -> bool {
+    has(certificate, |fields| {
+        let (validity, now) = (fields.validity(), now.as_secs());
+        let [first, last] =
+            [validity.not_before, validity.not_after].map(|it| it.to_unix_duration().as_secs());
+        let usage = fields.get_extension::<KeyUsage>()?.map(|(_, it)| it.key_cert_sign());
+        let is_marked = fields.get_extension::<BasicConstraints>()?.map(|(_, it)| it.ca);
+        let is_old_root = fields.version() == Version::V1 && fields.issuer() == fields.subject();
+        let signs = is_marked.or(usage).unwrap_or(is_old_root);
+        Ok((first..=last).contains(&now) && signs && usage != Some(false))
+    })
+}
+
+/// Whether a certificate's key may be used for TLS. webpki checks only the extended usage.
+pub(super) fn is_for_tls(certificate: &[u8]) -> bool {
+    has(certificate, |fields| {
+        Ok(fields.get_extension::<KeyUsage>()?.is_none_or(|(_, it)| {
+            it.digital_signature() || it.key_encipherment() || it.key_agreement()
+        }))
+    })
+}
+
+/// A certificate that cannot be read is left to webpki.
+fn has(certificate: &[u8], property: impl Fn(&TbsCertificate) -> der::Result<bool>) -> bool {
+    Certificate::from_der(certificate).and_then(|it| property(it.tbs_certificate())).unwrap_or(true)
+}
+
 /// The extensions of the copy. As in libpq, the common name counts only if no alternative name is of the host's kind.
 fn extensions(
     fields: &TbsCertificate,
@@ -78,18 +106,22 @@ fn extensions(
     extensions.retain(|it| it.extn_id != BasicConstraints::OID);
     let mut names =
         fields.get_extension::<SubjectAltName>()?.map(|(_, it)| it.0).unwrap_or_default();
-    let (Some(host), Some(common)) = (host, fields.subject().common_name()?) else {
-        return Ok(extensions);
-    };
-    let common = common.value();
+    let Some(host) = host else { return Ok(extensions) };
+    let common =
+        fields.subject().common_name()?.map(|it| it.value().into_owned()).unwrap_or_default();
     let added = match (host, common.parse::<IpAddr>()) {
-        (ServerName::DnsName(_), Err(_)) => {
-            Ia5String::new(common.as_ref()).ok().map(GeneralName::DnsName)
+        (ServerName::DnsName(_), Err(_)) if !common.is_empty() => {
+            Ia5String::new(&common).ok().map(GeneralName::DnsName)
         }
         (ServerName::IpAddress(_), Ok(address)) => Some(address.into()),
         _ => None,
     };
-    if let Some(added) = added.filter(|added| names.iter().all(|it| it.tag() != added.tag())) {
+    let added = added.filter(|added| names.iter().all(|it| it.tag() != added.tag()));
+    // libpq also compares an address with the DNS names, as text.
+    let is_spelled =
+        |it: &GeneralName| matches!(it, GeneralName::DnsName(it) if it.as_str() == host.to_str());
+    let spelled = host.to_str().parse::<IpAddr>().ok().filter(|_| names.iter().any(is_spelled));
+    if let Some(added) = spelled.map(GeneralName::from).or(added) {
         names.push(added);
         extensions.retain(|it| it.extn_id != SubjectAltName::OID);
         let extn_value = OctetString::new(SubjectAltName(names).to_der()?)?;

@@ -23,7 +23,7 @@ pub(super) async fn open(settings: &Settings) -> Result<Client, Error> {
         match connect(&server).await {
             Ok(client) if is_pooled(&client, &server).await => return Err(Error::pooled()),
             Ok(client) => return Ok(client),
-            Err(error) => failures.push(error),
+            Err(error) => failures.push(error.with_remark(&server.place())),
         }
     }
     Err(failures.into_iter().reduce(Error::and).expect("there is a default server"))

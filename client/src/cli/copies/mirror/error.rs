@@ -33,6 +33,12 @@ impl Error {
         Self::refused("a connection pooler gives the mirror's session to others between transactions; connect to PostgreSQL itself, or use the pooler's session mode".to_owned())
     }
 
+    pub(super) fn with_remark(mut self, remark: &str) -> Self {
+        let (Self::Outage(failure) | Self::Fatal(failure)) = &mut self;
+        failure.message += &format!(" ({remark})");
+        self
+    }
+
     /// Both failures as one, which passes if either may.
     pub(super) fn and(self, other: Self) -> Self {
         let passes = [&self, &other].iter().any(|it| matches!(it, Self::Outage(_)));

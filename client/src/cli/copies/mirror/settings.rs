@@ -20,6 +20,8 @@ enum Use {
     Only(&'static [&'static str]),
 }
 
+const TLS_VERSIONS: &[&str] = &["TLSv1", "TLSv1.1", "TLSv1.2", "TLSv1.3"];
+
 /// libpq's settings with their variables.
 const SETTINGS: [(&str, &str, Use); 42] = [
     ("application_name", "PGAPPNAME", Use::Driver),
@@ -51,8 +53,8 @@ const SETTINGS: [(&str, &str, Use); 42] = [
     ("requiressl", "PGREQUIRESSL", Use::Only(&["0", "1"])),
     ("service", "PGSERVICE", Use::Own),
     ("ssl", "", Use::Only(&["true"])),
-    ("ssl_max_protocol_version", "PGSSLMAXPROTOCOLVERSION", Use::Own),
-    ("ssl_min_protocol_version", "PGSSLMINPROTOCOLVERSION", Use::Own),
+    ("ssl_max_protocol_version", "PGSSLMAXPROTOCOLVERSION", Use::Only(TLS_VERSIONS)),
+    ("ssl_min_protocol_version", "PGSSLMINPROTOCOLVERSION", Use::Only(TLS_VERSIONS)),
     ("sslcert", "PGSSLCERT", Use::Own),
     ("sslcertmode", "PGSSLCERTMODE", Use::Only(&["disable", "allow"])),
     ("sslcompression", "", Use::Own),
@@ -173,6 +175,12 @@ impl Settings {
         self.get("hostaddr").is_none() && self.get("host").is_some_and(|it| it.starts_with('/'))
     }
 
+    /// The host and port of one server.
+    pub(super) fn place(&self) -> String {
+        let host = self.get("host").or(self.get("hostaddr")).unwrap_or(SOCKETS);
+        format!("{host}, port {}", self.get("port").unwrap_or("5432"))
+    }
+
     /// The settings that are left to the driver, in its syntax.
     pub(super) fn for_driver(&self) -> String {
         let left = self.0.iter().filter(|(key, _)| use_of(key) == Some(Use::Driver));
@@ -192,8 +200,15 @@ impl Settings {
 
     fn check(&self) -> Result<(), String> {
         self.0.iter().try_for_each(|(key, value)| match use_of(key) {
-            None | Some(Use::Only([])) => {
+            None => Err(format!("the mirror does not know or support the setting {key}")),
+            Some(Use::Only([])) => {
                 Err(format!("the mirror does not support PostgreSQL's setting {key}"))
+            }
+            // libpq ignores the case only of these values.
+            Some(Use::Only(TLS_VERSIONS))
+                if TLS_VERSIONS.iter().any(|it| it.eq_ignore_ascii_case(value)) =>
+            {
+                Ok(())
             }
             Some(Use::Only(values)) if !values.contains(&value.as_str()) => Err(format!(
                 "the mirror supports PostgreSQL's setting {key} only with one of these values: {}",

@@ -199,7 +199,11 @@ impl<'a> Table<'a> {
             "ALTER TABLE {rows} ADD IF NOT EXISTS incomplete text;
             ALTER TABLE {state} ADD IF NOT EXISTS incomplete bigint, ADD IF NOT EXISTS secrets text, ADD IF NOT EXISTS options text"
         );
-        Ok(database.batch_execute(&columns).await?)
+        let remark = "the mirror has to add columns once, which only the tables' owner may do";
+        database
+            .batch_execute(&columns)
+            .await
+            .map_err(|error| Error::from(error).with_remark(remark))
     }
 
     /// TRUNCATE would block readers, and show an empty table to those with an older snapshot.

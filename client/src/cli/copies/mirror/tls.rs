@@ -18,7 +18,7 @@ use webpki::{
     RevocationOptionsBuilder,
 };
 
-use super::certificate::Modernized;
+use super::certificate::{Modernized, is_authority, is_for_tls};
 use super::settings::Settings;
 
 /// Checks a server's certificate.
@@ -118,7 +118,7 @@ impl Verifier {
         let modern = Modernized::of(own, Some(name));
         let parsed = EndEntityCert::try_from(&modern.certificate)?;
         let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(trusted.iter().cloned());
+        roots.add_parsable_certificates(trusted.iter().filter(|it| is_authority(it, now)).cloned());
         let algorithms = Vec::from_iter(
             self.algorithms.all.iter().map(|it| modern.with_original_signature(*it)),
         );
@@ -139,7 +139,10 @@ impl Verifier {
             None,
         ) {
             // The user may trust the server's own certificate instead of its authority. Dates are checked before the chain.
-            Err(webpki::Error::UnknownIssuer) if trusted.contains(own) && lists.is_empty() => {}
+            Err(
+                webpki::Error::UnknownIssuer
+                | webpki::Error::UnsupportedSignatureAlgorithmContext(_),
+            ) if trusted.contains(own) && lists.is_empty() => {}
             chained => drop(chained?),
         }
         if self.checks_name { parsed.verify_is_valid_for_subject_name(name) } else { Ok(()) }
@@ -156,9 +159,12 @@ impl ServerCertVerifier for Verifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
         let Some(trusted) = &self.trusted else { return Ok(ServerCertVerified::assertion()) };
-        self.verify(trusted, (own, intermediates), name, now).map_err(|error| {
-            rustls::Error::General(format!("the server's certificate {}", explain(&error, name)))
-        })?;
+        let refused = |why: &str| rustls::Error::General(format!("the server's certificate {why}"));
+        if !is_for_tls(own) {
+            return Err(refused("has a key usage that excludes TLS"));
+        }
+        self.verify(trusted, (own, intermediates), name, now)
+            .map_err(|error| refused(&explain(&error, name)))?;
         Ok(ServerCertVerified::assertion())
     }
 
@@ -202,7 +208,7 @@ fn explain(error: &webpki::Error, name: &ServerName<'_>) -> String {
     };
     #[expect(clippy::wildcard_enum_match_arm, reason = "the others are rare")]
     match error {
-        UnknownIssuer => "is not signed by an authority of sslrootcert".to_owned(),
+        UnknownIssuer => "is not signed by a valid authority of sslrootcert".to_owned(),
         CertNotValidForName(_) => format!("is not for the host {}", name.to_str()),
         CertExpired { .. } | CertNotValidYet { .. } => "is not valid now".to_owned(),
         CertRevoked => "is revoked".to_owned(),
