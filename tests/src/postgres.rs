@@ -98,12 +98,13 @@ impl Postgres {
                 entry["revision"]
             );
             let is_equal = match row.strip_prefix(&start).and_then(|rest| rest.split_once('|')) {
-                Some((hex, "")) => hex == HEXLOWER.encode(&bytes(&entry, "value")),
-                Some(("", json)) => {
+                Some(("", json)) if !json.is_empty() => {
                     serde_json::from_slice(&bytes(&entry, "value")).ok()
                         == Some(json.parse::<Value>().expect("JSON"))
                 }
-                _ => false,
+                // JSON that had to change is also there as text.
+                Some((hex, _)) => hex == HEXLOWER.encode(&bytes(&entry, "value")),
+                None => false,
             };
             if !is_equal {
                 return Err(format!(

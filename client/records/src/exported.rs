@@ -14,7 +14,7 @@ pub fn is_export(value: &[u8]) -> bool {
         let cell = row.get(name)?;
         cell.as_f64().or_else(|| cell.as_str()?.trim().replace(',', ".").parse().ok())
     };
-    // The first write of a ledger has the revision 2, so a key's revision is above its version.
+    // Every write raises the ledger's revision, whereas other people's revisions start again with each version.
     let has_counters =
         number("version").zip(number("revision")).is_some_and(|(version, revision)| {
             (1.0..revision).contains(&version) && version.fract() == 0.0 && revision.fract() == 0.0
@@ -29,7 +29,6 @@ pub fn is_export(value: &[u8]) -> bool {
 pub fn has_placeholder(value: &[u8], placeholder: &str) -> bool {
     str::from_utf8(value).is_ok_and(|it| it.contains(placeholder))
         && fields(value).get("value").is_some_and(|it| it == placeholder)
-        && starts_with_key(value)
 }
 
 /// Whether it has a plaintext that an export has decrypted.

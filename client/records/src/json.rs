@@ -291,6 +291,8 @@ struct JsonRecord<'a> {
     #[serde(borrow, default, deserialize_with = "raw")]
     value: Option<&'a RawValue>,
     value_base64: Option<String>,
+    /// The value before an export has added plaintexts to it.
+    original: Option<String>,
     create_revision: Option<IgnoredAny>,
     mod_revision: Option<IgnoredAny>,
     #[serde(rename = "revision")]
@@ -415,11 +417,12 @@ fn found(line: u64, text: &str) -> Result<ParsedRecord, String> {
         _ => return Err("expected exactly one of value and value_base64".into()),
     };
     let (is_entry, is_sealed) = (parsed.mod_revision.is_some(), parsed.sealed == Some(true));
-    // `get` prints a value as it is, whereas `export` adds the plaintext to each input that it opens.
+    // An export of release 0.7 has no `original`. Its lines lack the `create_revision` of `get`, which adds no plaintext.
     let is_opened = is_sealed && is_entry && parsed.create_revision.is_none();
     let opened = str::from_utf8(&value).ok().filter(|it| is_opened && has_opened(it));
-    let value =
-        opened.and_then(|it| open_all(it, &mut |_| None).ok()).map_or(value, String::into_bytes);
+    let original =
+        parsed.original.filter(|_| is_entry).or_else(|| open_all(opened?, &mut |_| None).ok());
+    let value = original.map_or(value, String::into_bytes);
     let note = parsed.lease.map(|_| etcd::LOSES_LEASE.to_owned());
     Ok(ParsedRecord {
         earlier,

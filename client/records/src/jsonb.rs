@@ -48,6 +48,34 @@ pub fn fitted(text: &str) -> Option<Cow<'_, str>> {
     Some(replace_escapes(fitted, |unit| unit == 0))
 }
 
+/// Whether an object of this valid JSON has a name twice. `jsonb` keeps only the last of those fields.
+#[must_use]
+pub fn repeats_a_name(json: &str) -> bool {
+    let (mut rest, mut names, mut starts) = (json, Vec::<Cow<'_, str>>::new(), Vec::new());
+    while let Some(at) = rest.bytes().position(|byte| b"\"{}".contains(&byte)) {
+        let token = &rest[at..];
+        let length = if token.starts_with('"') { value_length(token).max(1) } else { 1 };
+        let (token, after) = token.split_at(length);
+        rest = after;
+        if token == "{" {
+            starts.push(names.len());
+        } else if token == "}" {
+            let start = starts.pop().unwrap_or_default();
+            names[start..].sort_unstable();
+            if names[start..].windows(2).any(|pair| pair[0] == pair[1]) {
+                return true;
+            }
+            names.truncate(start);
+        } else if rest.trim_start().starts_with(':') {
+            let unescaped = token.contains('\\').then(|| serde_json::from_str::<String>(token));
+            names.push(
+                unescaped.and_then(Result::ok).map_or(token.trim_matches('"').into(), Cow::Owned),
+            );
+        }
+    }
+    false
+}
+
 /// JSON with U+FFFD for each half of a surrogate pair, since parsers refuse a whole object that has one in a name.
 #[must_use]
 pub fn without_lone_surrogates(json: &str) -> Cow<'_, str> {
@@ -111,6 +139,12 @@ mod tests {
         ] {
             assert!(!fits(text), "{text}");
         }
+    }
+
+    #[test]
+    fn a_name_is_repeated_only_within_one_object() {
+        assert!(!repeats_a_name(r#"{"a":{"a":"a"},"b":[{"a":1},{"a":"}\"a\":"}]}"#));
+        assert!(repeats_a_name(r#"[{"a":1,"b":{"c":2},"\u0061" :3}]"#));
     }
 
     #[test]

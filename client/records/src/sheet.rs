@@ -134,9 +134,11 @@ impl Sheet {
         for field in fields.iter_mut().flatten() {
             let is_too_large = field.parse::<f64>().is_ok_and(f64::is_infinite)
                 && field.ends_with(|it: char| it.is_ascii_digit());
-            let is_marked = field.strip_prefix('\'').is_some_and(|it| it.parse::<f64>().is_ok());
-            self.unsummed += u64::from(is_too_large || is_marked);
             let is_cut = make_fit(field);
+            let is_marked = field.strip_prefix('\'').is_some_and(|it| {
+                it.parse::<f64>().is_ok() || it.strip_prefix('+').is_some_and(is_digits)
+            });
+            self.unsummed += u64::from(is_too_large || is_marked);
             self.cut += u64::from(is_cut);
             flaw = flaw
                 .or(is_too_large.then_some("number out of range"))
@@ -231,9 +233,13 @@ fn is_amount(cell: &str) -> bool {
         && !digits.contains(',')
         && digits.matches('.').count() != 1
         && digits.len() > SIGNED_DIGITS_MAX;
-    !is_telephone
-        && digits.ends_with(|it: char| it.is_ascii_digit())
-        && digits.chars().all(|it| it.is_ascii_digit() || ".,'’ \u{a0}\u{202f}".contains(it))
+    !is_telephone && is_digits(digits)
+}
+
+/// Whether this has only digits, and the marks that countries put between them.
+fn is_digits(text: &str) -> bool {
+    text.ends_with(|it: char| it.is_ascii_digit())
+        && text.chars().all(|it| it.is_ascii_digit() || ".,'’ \u{a0}\u{202f}".contains(it))
 }
 
 /// A cell that no spreadsheet takes for a formula. One that expects another separator ignores the quotes, and begins a cell after

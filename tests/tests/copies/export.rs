@@ -88,8 +88,8 @@ fn a_decrypted_export_names_each_seal_that_it_opens_and_comes_back_without_the_p
     );
     assert!(export("--only-seal own/").succeeds().stdout.contains("(sealed)"));
     export("--only-seal own/../deals/").exits(3).says(&["no seal begins with"]);
-    let again = "client 1 get deals/8 >before; client 0 export deals/ --decrypt --out deals.jsonl; client 0 import deals.jsonl
-        client 1 get deals/8 | cmp - before";
+    let again = r#"client 1 put deals/9 '{ "$opened": "a claim", "memo": "\ud800" }'; client 1 get deals/ --prefix >before
+        client 0 export deals/ --decrypt --out deals.jsonl; client 0 import deals.jsonl; client 1 get deals/ --prefix | cmp - before"#;
     sh(&cluster, again).succeeds();
 }
 
@@ -104,6 +104,7 @@ fn import_refuses_a_rendering_of_the_values_however_it_was_saved() {
         "t.csv",
         "- <t.csv",
         "t.csv --key key",
+        "t.csv --columns key,zip,amount,version,revision",
         "t.jsonl --key key",
         "semicolons.csv",
         "edited.csv",

@@ -71,7 +71,7 @@ fn no_key_or_value_stops_a_mirror_and_it_lists_again_after_a_compaction() {
     assert_eq!(rows(&cluster, &postgres, "odd"), count);
     assert_eq!(
         postgres.sql("SELECT count(value), count(value_bytes), count(key_bytes) FROM odd"),
-        "2|3|3"
+        "5|3|3"
     );
     sh(&cluster, "client 0 del odd/deep; client 0 put a 1; client 0 put a 2; client 0 compact $(client 0 export a --out a.csv -w json | jq .revision)").succeeds();
     once(&cluster, &postgres, "odd/").succeeds().says(&["compacted"]);
@@ -164,11 +164,11 @@ fn a_mirror_decrypts_its_sealed_rows_once_it_gets_a_key_or_becomes_a_recipient()
     );
     let mirror = Shell::new(cluster.scratch(""), "").spawn(&line, cluster.scratch("mirror.log"));
     let state = "SELECT sum((value->'price')::int), sum((value#>'{bid,$opened}')::int), (SELECT incomplete FROM t_mirror) FROM t";
-    postgres.until(state, "||2");
-    sh(&cluster, "client 0 put deals/1 '{\"price\":1}'; client 0 put deals/2 '{\"price\":2}'; client 0 put deals/3 3; client 0 del deals/3").succeeds();
     postgres.until(state, "||3");
+    sh(&cluster, "client 0 put deals/1 '{\"price\":1}'; client 0 put deals/2 '{\"price\":2}'; client 0 put deals/3 3; client 0 del deals/3").succeeds();
+    postgres.until(state, "||4");
     sh(&cluster, "owner 2 sealed recipient >file; owner 0 sealed add deals/ file; owner 2 sealed key --out net/client2").succeeds();
-    postgres.until(state, "3|27182818|0");
+    postgres.until(state, "3|27182818|1");
     mirror.prints("plaintexts from these seals: 'deals/'");
     drop(mirror);
     sh(&cluster, "owner 0 sealed create own/; client 0 put own/1 '{\"price\":4}'").succeeds();
@@ -185,7 +185,7 @@ fn a_mirror_decrypts_its_sealed_rows_once_it_gets_a_key_or_becomes_a_recipient()
     again().says(&["stay sealed"]);
     sh(&cluster, "owner 0 sealed add own/ file").succeeds();
     again();
-    assert_eq!(postgres.sql(state), "7|27182818|0");
+    assert_eq!(postgres.sql(state), "7|27182818|1");
 }
 
 #[test]
@@ -210,10 +210,11 @@ fn a_mirror_agrees_with_psql_on_the_certificates_of_postgresqls_manual() {
     let (host, directory) = (network.host(1), server.path(""));
     server.run(
         r#"request() { name=$1; shift; openssl req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout $name.key "$@"; }
-        sign() { request $1 -subj /CN=$2 | openssl x509 -req -CA $3.crt -CAkey $3.key -out $1.crt "${@:4}"; }
+        sign() { own=$1 host=$2 by=$3; shift 3; request $own -subj /CN=$host | openssl x509 -req -CA $by.crt -CAkey $by.key -out $own.crt "$@"; }
+        echo basicConstraints=CA:TRUE >authority; echo subjectAltName=DNS:other >other; echo keyUsage=cRLSign >lists
         for name in root stranger; do request $name -x509 -subj /CN=root -out $name.crt; done; request own -x509 -subj /CN=db -out own.crt
-        sign middle middle root -extfile <(echo basicConstraints=CA:TRUE); sign analyst analyst root
-        sign plain db root; sign forged db stranger; sign expired db root -days -1; sign named db root -extfile <(echo subjectAltName=DNS:other)
+        sign middle middle root -extfile authority; sign analyst analyst root; sign misused db root -extfile lists
+        sign plain db root; sign forged db stranger; sign expired db root -days -1; sign named db root -extfile other
         sign deep db middle; cat middle.crt >>deep.crt; sign usurped db analyst; cat analyst.crt >>usurped.crt
         printf '[ca]\ndefault_ca=c\n[c]\ndatabase=index\ncrlnumber=number\ndefault_md=sha256\ndefault_crl_days=9\n' >ca.conf; : >index; echo 01 >number
         authority() { openssl ca -config ca.conf -cert root.crt -keyfile root.key "$@"; }
@@ -250,9 +251,10 @@ fn a_mirror_agrees_with_psql_on_the_certificates_of_postgresqls_manual() {
         ),
         ("deep", &[(FULL, true), ("sslmode=require ssl_max_protocol_version=TLSv1.2", true)]),
         ("named", &[(FULL, false)]),
+        ("misused", &[(FULL, false)]),
         ("forged", &[(FULL, false)]),
         ("expired", &[(FULL, false)]),
-        ("usurped", &[(FULL, false)]),
+        ("usurped", &[(FULL, false), ("sslmode=verify-ca sslrootcert=analyst.crt", false)]),
     ] {
         postgres.restart(&format!("-h {host} --ssl=on --ssl_cert_file=../{certificate}.crt --ssl_key_file=../{certificate}.key --ssl_ca_file=../root.crt"));
         for (options, connects) in cases {

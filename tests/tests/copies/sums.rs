@@ -13,7 +13,7 @@ const ROWS: usize = 400;
 /// Writes rows with amounts in cents, which are numbers or spelled as people do. Returns their sum.
 fn write_rows(cluster: &Cluster) -> i64 {
     let wrap = |json: &str| {
-        sh(cluster, &format!("client 1 sealed wrap deals/ --about 1 '{json}'"))
+        sh(cluster, &format!("client 1 sealed wrap deals/ --about 1 -- '{json}'"))
             .succeeds()
             .stdout
             .trim()
@@ -87,7 +87,7 @@ fn postgresql_has_the_sum_of_the_ledger() {
     for option in ["", "--decrypt"] {
         let mirror =
             format!("client 0 mirror rows/ --no-follow --to '{}' {option}", postgres.url());
-        sh(&cluster, &mirror).succeeds().says(&["was replaced"]);
+        sh(&cluster, &mirror).succeeds().says(&["a field was replaced"]);
         let sums = "SELECT sum(100 * replace(value->>'amount', ',', '')::numeric)::bigint, count(value),
             count(incomplete) = (SELECT incomplete FROM rows_mirror), count(incomplete) BETWEEN 1 AND count(*) - 1 FROM rows";
         assert_eq!(postgres.sql(sums), format!("{sum}|{ROWS}|t|t"));
@@ -107,7 +107,7 @@ fn libreoffice_has_the_sum_of_the_ledger_and_no_other_formula() {
     let sum = write_rows(&cluster);
     let convert = format!(
         r#"client 0 export rows/ --decrypt --out rows.csv; printf '=ROUND(100*SUM(B2:B{}))\r\n' >>rows.csv
-        soffice -env:UserInstallation=file://$PWD/office --headless --infilter=CSV:44,34,76,1,,1033 --convert-to fods rows.csv >&2
+        soffice -env:UserInstallation=file://$PWD/office --headless --infilter=CSV:44,34,76,1,,1033,false,false --convert-to fods rows.csv >&2
         grep -o 'table:formula=[^>]*' rows.fods"#,
         ROWS + 1
     );

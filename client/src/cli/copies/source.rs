@@ -42,8 +42,10 @@ pub(crate) struct Source {
 }
 
 /// What decryption has made of the sealed inputs in a value.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Inputs {
+    /// The value as its writer has spelled it, if that had to be rewritten.
+    pub(super) original: Option<String>,
     pub(super) has_plaintext: bool,
     pub(super) flaw: Option<Flaw>,
 }
@@ -72,7 +74,7 @@ impl Source {
                 .any(|it| it.prefix.starts_with(wanted))
             {
                 return Err(Failure::invalid(format!(
-                    "no seal begins with {}; `conclave sealed list` shows them",
+                    "no seal begins with {}; --only-seal takes a seal's prefix or its start, and `conclave sealed list` shows them",
                     shown(wanted, 80)
                 )));
             }
@@ -94,9 +96,7 @@ impl Source {
                 "rows with inputs that stay sealed, since jsonb cannot hold their plaintext"
                     .to_owned()
             }
-            Flaw::ReplacedField => {
-                "rows in which a number, a character or a deep part was replaced".to_owned()
-            }
+            Flaw::ReplacedField => "rows in which a field was replaced or left out".to_owned(),
             Flaw::MalformedJson => "values that begin like an object, but are not JSON".to_owned(),
         }
     }
@@ -158,7 +158,8 @@ impl Source {
         let json = str::from_utf8(value).map(without_lone_surrogates).unwrap_or_default();
         let count = envelopes_in(json.as_bytes()).len();
         // Opening also removes a plaintext that the writer has made up.
-        if count == 0 && !has_opened(&json) {
+        let has_claim = has_opened(&json);
+        if count == 0 && !has_claim {
             return Ok(Inputs::default());
         }
         let (mut labels, mut is_unfit) = (Vec::new(), false);
@@ -174,14 +175,19 @@ impl Source {
         };
         let flaws = [
             is_unfit.then_some(Flaw::UnfitInput),
-            matches!(json, Cow::Owned(_)).then_some(Flaw::ReplacedField),
+            (has_claim || matches!(json, Cow::Owned(_))).then_some(Flaw::ReplacedField),
             (labels.len() < count).then_some(Flaw::SealedInput),
         ];
-        *value = opened.into_bytes();
+        let original = String::from_utf8(std::mem::replace(value, opened.into_bytes())).ok();
+        let original = original.filter(|it| it.as_bytes() != *value);
         for label in &labels {
             self.note_opened(label.as_bytes()).await?;
         }
-        Ok(Inputs { has_plaintext: !labels.is_empty(), flaw: flaws.into_iter().flatten().next() })
+        Ok(Inputs {
+            original,
+            has_plaintext: !labels.is_empty(),
+            flaw: flaws.into_iter().flatten().next(),
+        })
     }
 
     fn may_open(&self, key: &[u8]) -> bool {

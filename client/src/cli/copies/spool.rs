@@ -16,7 +16,7 @@ use std::io::{self, BufWriter, Seek as _, Write};
 use std::path::Path;
 
 use super::flaw::Flaw;
-use super::source::Source;
+use super::source::{Inputs, Source};
 use crate::cli::common::sealed_values;
 use crate::cli::import::is_progress;
 use crate::cli::output::Failure;
@@ -72,7 +72,7 @@ impl Spool {
                 } else {
                     source.client.protection(&entry.key, &entry.value, Some(entry.mod_revision))
                 };
-                spool.push((entry, height), protection, inputs.flaw).map_err(failed)?;
+                spool.push((entry, height), protection, inputs).map_err(failed)?;
             }
             progress(spool.count);
             next = pages.next().await.map_err(overtaken)?;
@@ -122,7 +122,7 @@ impl Spool {
         &mut self,
         (entry, mod_height): (&Entry, Sequence),
         protection: Protection,
-        flaw: Option<Flaw>,
+        Inputs { original, flaw, .. }: Inputs,
     ) -> io::Result<()> {
         let mut flaw = (protection == Protection::Unreadable).then_some(Flaw::SealedValue).or(flaw);
         match &mut self.rows {
@@ -146,6 +146,7 @@ impl Spool {
                 let mut line = sealed_values::fields(protection);
                 insert_bytes(&mut line, "key", &entry.key);
                 insert_bytes(&mut line, "value", &entry.value);
+                line.extend(original.map(|it| ("original".to_owned(), it.into())));
                 // By `mod_revision`, which `get` prints too, `import` knows that the key has its prefix already.
                 let numbers = [
                     ("version", entry.version),

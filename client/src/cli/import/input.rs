@@ -177,12 +177,7 @@ impl Reading {
         if let Some(source) = records.key_source() {
             self.key_source.get_or_init(|| source);
         }
-        Ok(Pass {
-            is_whole: records.key_source().is_some(),
-            records,
-            keeps_keys: None,
-            is_first: true,
-        })
+        Ok(Pass { is_whole: records.key_source().is_some(), records, keeps_keys: None, count: 0 })
     }
 
     fn next(&self, pass: &mut Pass) -> Option<Result<ParsedRecord, RecordError>> {
@@ -191,6 +186,7 @@ impl Reading {
             let keeps_key = self.keeps_prefix && found.is_entry && self.keeps_key(&found, pass)?;
             let prefix = if keeps_key { &b""[..] } else { &self.prefix };
             self.check_stays_sealed(&mut found, prefix)?;
+            found.is_sealed |= pass.is_whole && was_decrypted(&found.record.value);
             let found = admit(found, prefix, (&self.limits, &self.seals), self.record_bytes_max)?;
             let Record { line, key, .. } = &found.record;
             if self.needs_seal && found.is_data && self.seals.over(key).is_none() {
@@ -206,7 +202,9 @@ impl Reading {
 
     /// Refuses to store an export's rendering of a value in place of that value. All rows have the columns of the first.
     fn check_not_exported(&self, record: &Record, pass: &mut Pass) -> Result<(), RecordError> {
-        let is_first = std::mem::take(&mut pass.is_first);
+        pass.count += 1;
+        // With `--columns`, the first record may be the export's header.
+        let is_first = pass.count <= 2;
         let is_exported =
             || (is_first && is_export(&record.value)) || has_placeholder(&record.value, HIDDEN);
         if self.takes_exports || !pass.is_whole || !is_exported() {
@@ -285,7 +283,8 @@ struct Pass {
     keeps_keys: Option<bool>,
     /// Whether each row or object is stored whole, and does not only hold a key and its value.
     is_whole: bool,
-    is_first: bool,
+    /// The records so far.
+    count: u64,
 }
 
 /// Puts the prefix before the key. Refuses a record that the cluster would refuse, because the cluster could not name
@@ -304,10 +303,7 @@ fn admit(
     }
     found.prefix(prefix);
     let is_sealed = seals.over(&found.record.key).is_some();
-    if found.is_data
-        && !is_sealed
-        && (found.is_sealed || (!found.is_entry && was_decrypted(&found.record.value)))
-    {
+    if found.is_data && found.is_sealed && !is_sealed {
         let reason = "this value was sealed, and every organization could read it under its key here; seal the prefix first, or remove \
             the field \"sealed\" or the columns $decrypted and $opened";
         return Err(RecordError::new(found.record.line, reason));

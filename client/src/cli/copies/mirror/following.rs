@@ -200,7 +200,7 @@ impl<'a> Follower<'a> {
     async fn put(&self, mut entries: Vec<Entry>) -> Result<BTreeSet<Flaw>, Error> {
         let inputs = self.source.open(&mut entries, jsonb::fits).await?;
         let rows =
-            Vec::from_iter(entries.iter().zip(inputs).map(|(entry, it)| Row::new(entry, it.flaw)));
+            Vec::from_iter(entries.iter().zip(&inputs).map(|(entry, it)| Row::new(entry, it)));
         self.table.put(&rows).await?;
         Ok(rows.iter().filter_map(|it| it.flaw).collect())
     }

@@ -6,6 +6,7 @@ use conclave_records::jsonb;
 use std::borrow::Cow;
 
 use crate::cli::copies::flaw::Flaw;
+use crate::cli::copies::source::Inputs;
 
 /// The columns of one key. JSON that had to change is also kept as text.
 pub(super) struct Row<'a> {
@@ -17,26 +18,30 @@ pub(super) struct Row<'a> {
 }
 
 impl<'a> Row<'a> {
-    /// The row of an entry whose inputs have this flaw.
-    pub(super) fn new(entry: &'a Entry, of_inputs: Option<Flaw>) -> Self {
+    pub(super) fn new(entry: &'a Entry, inputs: &'a Inputs) -> Self {
         let (value, text) = (&entry.value[..], as_text(&entry.value));
         // A lone `null` would pass for the value itself.
         let json = text
             .and_then(jsonb::fitted)
             .filter(|it| !matches!(it, Cow::Owned(it) if it.trim() == "null"));
+        let original = inputs.original.as_deref();
         let flaw = match &json {
-            Some(Cow::Borrowed(_)) => None,
-            Some(Cow::Owned(_)) => Some(Flaw::ReplacedField),
+            Some(Cow::Borrowed(json))
+                if original.is_none_or(jsonb::fits) && !jsonb::repeats_a_name(json) =>
+            {
+                inputs.flaw.filter(|it| *it == Flaw::ReplacedField)
+            }
+            Some(_) => Some(Flaw::ReplacedField),
             None if is_marked(value) => Some(Flaw::SealedValue),
             None if text.is_some_and(|it| jsonb::fitted(it).is_some()) => Some(Flaw::ReplacedField),
             None => Flaw::of_text(value),
         };
         Self {
             entry,
-            text: text.filter(|_| !matches!(json, Some(Cow::Borrowed(_)))),
+            text: original.or(text).filter(|_| json.is_none() || flaw.is_some()),
             bytes: text.is_none().then_some(value),
             json,
-            flaw: flaw.into_iter().chain(of_inputs).min(),
+            flaw: flaw.into_iter().chain(inputs.flaw).min(),
         }
     }
 }
