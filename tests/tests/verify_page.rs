@@ -236,7 +236,7 @@ fn the_command_and_the_page_answer_each_question_about_each_kind_of_proof() {
         ("value", "the value shown", Some("SHA-256 is the value."), true),
         ("absent", "did not exist", None, true),
         ("sealed", "carried out", None, false),
-        ("disclosed-write", "carried out", Some("content is the disclosed value"), true),
+        ("disclosed-write", "carried out", Some("content is the disclosed value"), false),
         ("disclosed-value", "the value shown", Some("content is the disclosed value"), true),
         ("disclosed-deed", "the value shown", Some("SHA-256 is the disclosed value"), true),
         ("disclosed-memo", "the value shown", None, true),

@@ -189,7 +189,12 @@ fn choose(
             let why = "this is not a sealed value, so there is nothing to disclose; its receipt or proof shows all";
             return Err(ClientError::Invalid(why.to_owned()));
         }
-        [] => "no envelope here has those labels, or lies in that field",
+        [] => {
+            let paths =
+                BTreeSet::from_iter(all.iter().take(LABELS_SHOWN_MAX).map(|it| quoted(&it.path)));
+            let paths = Vec::from_iter(paths).join(", ");
+            &format!("no envelope here has those labels or that field; the fields are {paths}")
+        }
         [first, ..] if meant.iter().all(|it| it.envelope == first.envelope) => {
             return Ok(first.clone());
         }

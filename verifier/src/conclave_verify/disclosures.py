@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
+from itertools import islice
 from typing import Any
 
 from .account import ANSWERS, REQUESTS, decode
@@ -28,6 +29,7 @@ INPUT_FORMAT = "conclave disclosure, version 2"
 _ENVELOPE_FIELDS = ["about", "by", "prefix", "sealed"]
 _LEVELS_MAX = 128
 _NAME_CHARACTERS_MAX = 100
+_PATHS_MAX = 256
 _MARK = b"\0sealed1"
 _COMMITMENT = slice(40, 72)
 _HEADER_AND_TAG_BYTES = 88
@@ -56,7 +58,8 @@ def verify_input(file: Node, genesis: Genesis) -> ProvenRequest | ProvenValue:
     parts = file["blinding"].hex(32), by.encode(), about.encode(), value
     text = dict(_stored(proven)).get(key, b"") if key else _successful_input(proven)
     opened = by, about, digest("call-commitment", *parts)
-    paths = tuple(".".join(path) for path, it in _envelopes(_parse(text), ()) if it == opened)
+    found = (".".join(path) for path, it in _envelopes(_parse(text), ()) if it == opened)
+    paths = tuple(islice(found, _PATHS_MAX))
     require(bool(paths), "its proof does not show an envelope with its labels and its value")
     return replace(proven, disclosed_input=DisclosedInput(key, by, about, value, paths))
 
@@ -121,12 +124,15 @@ def _envelopes(
 
 def _with_steps(fields: list[tuple[str, object]]) -> Iterator[tuple[str, object]]:
     """Yield each field under the name that it has in a path."""
-    counts, seen = Counter(name for name, _ in fields), Counter[str]()
-    for name, value in fields:
-        seen[name] += 1
-        step = re.sub(r"[.#\\]", r"\\\g<0>", name[:_NAME_CHARACTERS_MAX])
-        step += "…" if len(name) > _NAME_CHARACTERS_MAX else ""
-        yield f"{step}#{seen[name]}" if counts[name] > 1 else step, value
+    steps = [
+        re.sub(r"[.#\\]", r"\\\g<0>", name[:_NAME_CHARACTERS_MAX])
+        + ("…" if len(name) > _NAME_CHARACTERS_MAX else "")
+        for name, _ in fields
+    ]
+    counts, seen = Counter(steps), Counter[str]()
+    for step, (_, value) in zip(steps, fields, strict=True):
+        seen[step] += 1
+        yield f"{step}#{seen[step]}" if counts[step] > 1 else step, value
 
 
 def _is_text(value: object) -> bool:

@@ -18,7 +18,7 @@ pub(crate) struct Labels {
     /// Discloses the sealed input with this subject
     #[arg(long, value_name = "TEXT", requires = "disclose")]
     about: Option<String>,
-    /// Discloses the sealed input in this field, such as bids.initech.rate
+    /// Discloses the sealed input in this field, such as bids.initech
     #[arg(long, value_name = "PATH", requires = "disclose")]
     field: Option<String>,
 }

@@ -11,7 +11,7 @@
 use super::disclosure::{read_proof, stored};
 use super::json::{Outline, embedded, hex_bytes, parse, pretty};
 use super::{AnyReceipt, Facts, ProofFault, ReceiptError};
-use crate::clients::sealing::inputs::{Wrapped, envelopes_at, envelopes_in};
+use crate::clients::sealing::inputs::{PATHS_MAX, Wrapped, envelopes_at, envelopes_in};
 use crate::common::membership::Genesis;
 use crate::common::outcome::Outcome;
 use crate::common::wire;
@@ -78,7 +78,8 @@ impl InputDisclosure {
         texts(proof, facts, key).iter().flat_map(|text| envelopes_at(text, &|_| true)).collect()
     }
 
-    /// The [path](envelopes_at) of each field that holds the disclosed envelope. Labels alone do not tell a rate from a memo beside it.
+    /// The [path](envelopes_at) of each field that holds the disclosed envelope, up to [`PATHS_MAX`].
+    /// Labels alone do not tell a rate from a memo beside it.
     #[must_use]
     pub fn paths(&self, facts: &Facts) -> Vec<String> {
         let commitment = self.opening.call_commitment(&self.by, &self.about);
@@ -87,7 +88,8 @@ impl InputDisclosure {
             (&it.by, &it.about, found) == (&self.by, &self.about, Some(commitment))
         };
         let texts = texts(&self.proof, facts, &self.key);
-        texts.iter().flat_map(|text| envelopes_at(text, &is_opened)).map(|(path, _)| path).collect()
+        let found = texts.iter().flat_map(|text| envelopes_at(text, &is_opened));
+        found.take(PATHS_MAX).map(|(path, _)| path).collect()
     }
 
     /// Checks the proof as [`AnyReceipt::verify`] does, and that it shows an envelope with these labels and this value. Returns

@@ -22,6 +22,9 @@ const DEPTH_MAX: usize = 128;
 /// A path shows so many characters of a name, since each envelope below that name repeats it.
 const NAME_CHARACTERS_MAX: usize = 100;
 
+/// So many envelopes of a text get a path. A path may be hundreds of times as long as its envelope.
+pub const PATHS_MAX: usize = 256;
+
 /// The envelope of an input. A module has it as `conclave_application::Envelope`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -74,13 +77,17 @@ pub fn envelopes_in(json: &[u8]) -> Vec<Wrapped> {
 }
 
 /// The envelopes that [`envelopes_in`] finds and that `is_wanted`, each with its path, such as `bids.0.rate`. A name that its object
-/// repeats is numbered, as in `rate#2`. A backslash precedes any dot, `#` or backslash within a name.
+/// repeats is numbered, as in `rate#2`. A backslash precedes any dot, `#` or backslash within a name. After the first
+/// [`PATHS_MAX`], each path is `…`.
 #[must_use]
 pub fn envelopes_at(json: &[u8], is_wanted: &dyn Fn(&Wrapped) -> bool) -> Vec<(String, Wrapped)> {
     let mut found = Vec::new();
     if let Ok(value) = serde_json::from_slice(json) {
         walk(value, &mut Vec::new(), &mut |path, envelope| {
-            found.extend(is_wanted(&envelope).then(|| (path.join("."), envelope)));
+            if is_wanted(&envelope) {
+                let path = if found.len() < PATHS_MAX { path.join(".") } else { "…".to_owned() };
+                found.push((path, envelope));
+            }
         });
     }
     found
@@ -147,21 +154,25 @@ fn as_envelope(fields: &[(String, &RawValue)]) -> Option<Wrapped> {
 
 /// The fields of an object, each under the name that it has in a path.
 fn with_steps<'a>(fields: &[(String, &'a RawValue)]) -> Vec<(String, &'a RawValue)> {
-    let mut counts = BTreeMap::<&str, (usize, usize)>::new();
-    fields.iter().for_each(|(name, _)| counts.entry(name).or_default().1 += 1);
-    let step = |(name, value): &(String, &'a RawValue)| {
-        let (seen, all) = counts.get_mut(name.as_str()).expect("it was counted");
-        *seen += 1;
-        let mut characters = name.chars();
-        let mut step = String::new();
+    let step = |name: &str| {
+        let (mut characters, mut step) = (name.chars(), String::new());
         for character in characters.by_ref().take(NAME_CHARACTERS_MAX) {
             step.extend(matches!(character, '.' | '#' | '\\').then_some('\\'));
             step.push(character);
         }
         step.extend(characters.next().map(|_| '…'));
+        step
+    };
+    // Two long names may be the same once they are cut.
+    let mut counts = BTreeMap::<String, (usize, usize)>::new();
+    fields.iter().for_each(|(name, _)| counts.entry(step(name)).or_default().1 += 1);
+    let numbered = |(name, value): &(String, &'a RawValue)| {
+        let step = step(name);
+        let (seen, all) = counts.get_mut(&step).expect("it was counted");
+        *seen += 1;
         (if *all > 1 { format!("{step}#{seen}") } else { step }, *value)
     };
-    fields.iter().map(step).collect()
+    fields.iter().map(numbered).collect()
 }
 
 fn copy(value: &RawValue, open: Opener<'_>, levels: usize) -> String {
