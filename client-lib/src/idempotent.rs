@@ -125,7 +125,7 @@ impl Client {
                 "a call is looked up with a client's key, and not with an owner's"
             }
             _ => {
-                "the replicas do not agree on this key; a lookup needs release 0.8 or later on a quorum of them"
+                "a lookup needs release 0.8 or later on a quorum of the replicas, and too few have replied to it"
             }
         };
         Err(ClientError::Invalid(why.to_owned()))

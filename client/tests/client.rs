@@ -315,12 +315,34 @@ fn a_session_that_was_closed_meanwhile_is_replaced_and_only_writes_report_it() {
     run(async {
         let idle = Client::connect(cluster.home(0)).unwrap();
         idle.put(b"k", b"v").await.unwrap();
-        open_as_many_sessions_as_may_be(&cluster).await;
+        close_from_a_copy_of_the_home(&cluster).await;
         assert_eq!(idle.get(b"k").await.unwrap().0.unwrap().value, b"v");
-        open_as_many_sessions_as_may_be(&cluster).await;
+        close_from_a_copy_of_the_home(&cluster).await;
         let error = idle.put(b"k", b"w").await.unwrap_err();
         assert!(matches!(error, ClientError::SessionClosed), "{error}");
         idle.put(b"k", b"x").await.unwrap();
+    });
+}
+
+/// The copy takes the running process for one that has ended, and closes its session.
+async fn close_from_a_copy_of_the_home(cluster: &Sequencer) {
+    let (directory, mut home) = (tempfile::tempdir().expect("a directory"), cluster.home(0));
+    let copy = directory.path().join("session.json");
+    std::fs::copy(&home.config.session, &copy).expect("a session file");
+    home.config.session = copy;
+    let client = Client::connect(home).expect("a client");
+    client.get(b"k").await.expect("a reply");
+    client.close().await;
+}
+
+#[test]
+fn a_write_succeeds_after_other_processes_have_evicted_its_session() {
+    let cluster = Sequencer::start(CORRECT);
+    run(async {
+        let idle = Client::connect(cluster.home(0)).unwrap();
+        idle.put(b"k", b"v").await.unwrap();
+        open_as_many_sessions_as_may_be(&cluster).await;
+        assert_eq!(idle.put(b"k", b"w").await.unwrap().0, 2);
     });
 }
 

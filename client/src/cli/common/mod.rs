@@ -1,6 +1,7 @@
 //! Code shared by all commands: the client's home, the timeout, the format of the output, and how a command ends.
 
 pub(crate) mod call_text;
+pub(crate) mod closed_prefixes;
 pub(crate) mod disclosing;
 mod failure_kind;
 pub(crate) mod json_input;
@@ -358,6 +359,19 @@ pub(super) fn entry_row(entry: &KeyValue) -> [String; 5] {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_failure_says_what_the_earlier_requests_have_done() {
+        let common = Common::default();
+        let failed = common.block_on(async {
+            common.has_done("keys deleted so far: 2,000".to_owned());
+            Err(Failure::new(ExitCode::Refused, "the cluster refused"))
+        });
+        assert_eq!(
+            failed.unwrap_err().message,
+            "keys deleted so far: 2,000; then: the cluster refused"
+        );
+    }
 
     #[test]
     fn a_page_that_fails_with_the_exit_code_of_an_interrupt_reports_the_failure() {

@@ -6,11 +6,11 @@ use conclave_client_lib::text::{insert_bytes, thousands};
 use conclave_config::ExitCode;
 use conclave_config::home::seals_file::SealsFile;
 use conclave_consensus::common::membership::Role;
-use conclave_consensus::common::version::ClusterVersion;
 use serde_json::{Map, json};
 
 use super::input::{Input, Reading};
 use super::{Import, key_column};
+use crate::cli::common::closed_prefixes::closed_prefixes;
 use crate::cli::common::{Common, STATUS_TIMEOUT, closing, run_blocking};
 use crate::cli::output::{Failure, Format, note, print, print_json};
 
@@ -103,18 +103,6 @@ async fn is_writer(client: &Client) -> Result<bool, Failure> {
     let of_genesis = || client.genesis().clients.iter().find(|it| it.key == client.key()).cloned();
     let entry = client.entry_of(client.key()).await?.or_else(of_genesis);
     Ok(entry.is_some_and(|it| it.role != Role::Reader))
-}
-
-/// The prefixes of applications and their events.
-async fn closed_prefixes(client: &Client) -> Result<Vec<String>, Failure> {
-    let mut closed = Vec::new();
-    if client.has_switched().await {
-        closed.extend(client.applications().await?.0.into_values().map(|it| it.prefix));
-    }
-    if client.cluster_version() >= ClusterVersion::FOURTH {
-        closed.extend(client.event_prefixes().await?.0.into_values());
-    }
-    Ok(closed)
 }
 
 /// The recipients of the seal over a key; `None` without a seal, or without the cluster.

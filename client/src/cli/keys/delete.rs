@@ -10,6 +10,7 @@ use std::ffi::OsString;
 
 use super::pages::Pages;
 use crate::cli::common::Common;
+use crate::cli::common::closed_prefixes::closed_prefixes;
 use crate::cli::common::receipt_file::ReceiptTo;
 use crate::cli::common::typed::Typed;
 use crate::cli::output::{Failure, Format, Table, print, print_json};
@@ -93,6 +94,7 @@ async fn delete_prefixed(
         let is_large = pages.has_more() || page.entries.len() > KEYS_MAX || bytes >= bytes_max;
         if is_large && !std::mem::replace(&mut is_checked, true) {
             refuse_foreign_keys(client, prefix).await?;
+            refuse_applications(client, prefix).await?;
         }
         let mut keys = page.entries.into_iter().map(|entry| entry.key).peekable();
         while keys.peek().is_some() {
@@ -131,4 +133,19 @@ async fn refuse_foreign_keys(client: &Client, prefix: &[u8]) -> Result<(), Failu
         "nothing was deleted, because this client may write only under {own}, and the prefix also has the key {key}"
     );
     Err(Failure::new(ExitCode::Refused, why))
+}
+
+/// Likewise refuses a prefix that has a key of an application.
+async fn refuse_applications(client: &Client, prefix: &[u8]) -> Result<(), Failure> {
+    let closed = closed_prefixes(client).await?;
+    for closed in closed.iter().map(String::as_bytes).filter(|it| it.starts_with(prefix)) {
+        if !client.range(closed, prefix_end(closed).as_deref(), 1).await?.0.is_empty() {
+            let why = format!(
+                "nothing was deleted, because the prefix includes {}, which only its application changes",
+                escaped(closed, 80)
+            );
+            return Err(Failure::new(ExitCode::Refused, why));
+        }
+    }
+    Ok(())
 }

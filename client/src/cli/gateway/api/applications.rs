@@ -4,12 +4,12 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use bytes::Bytes;
 use conclave_application::host::is_valid_name;
-use conclave_client_lib::GovernError;
 use conclave_client_lib::applications::{ApplicationError, Replied, reason};
 use conclave_client_lib::browse::ReceiptVersion;
 use conclave_client_lib::client::Client;
 use conclave_client_lib::for_cli::{check_idempotency_key, input_of};
 use conclave_client_lib::text::shown;
+use conclave_client_lib::{ClientError, GovernError};
 use conclave_consensus::execution::applications::{Failure, Kind};
 use conclave_etcd::{OwnResponse, Route, WriteOutcome, position_text};
 use serde::Serialize;
@@ -176,7 +176,12 @@ impl Api {
         }
         let result = match (kind, key) {
             (Kind::Call, Some(key)) if *is_lookup => {
+                check_idempotency_key(key)?;
                 let found = Box::pin(client.look_up_call(application, key)).await;
+                // The request is well formed, so the replicas are too old.
+                if let Err(ApplicationError::Client(ClientError::Invalid(why))) = found {
+                    return Err(Cause::Unsupported.because(why));
+                }
                 found.transpose().ok_or_else(|| Cause::OutcomeUnknown.because(NO_RECORD))?
             }
             (Kind::Call, Some(key)) => client.call_json_once(application, key, json).await,
