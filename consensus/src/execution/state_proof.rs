@@ -98,7 +98,10 @@ impl RowName {
 
 impl RowProof {
     /// Reads a row and its proof.
-    pub(crate) fn read(state: &StateAt, name: &RowName) -> Result<Self, StorageError> {
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn read(state: &StateAt, name: &RowName) -> Result<Self, StorageError> {
         let (table, key) = name.locate();
         let value = state.tables.get(table, &key)?.map(ByteBuf::from);
         Ok(Self { value, nodes: state_trie::prove(&*state.trie, table, &key)? })

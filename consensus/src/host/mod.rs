@@ -19,6 +19,7 @@
 mod abuse;
 mod announcing;
 mod background;
+mod clearance;
 mod evidence;
 mod feeds;
 mod filling;
@@ -38,6 +39,7 @@ mod transfer;
 pub use abuse::{Debts, Offence};
 pub use announcing::Announce;
 pub use background::{BackgroundHost, BackgroundTask};
+pub use clearance::Clearance;
 pub use evidence::{EvidenceKeeper, Examined, NewFault};
 pub use feeds::{FeedHost, FeedLinks, RecentChanges, feed_request};
 pub use filling::CertificateCheck;

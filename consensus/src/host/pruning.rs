@@ -11,6 +11,7 @@
 #[cfg(test)]
 mod tests;
 
+use super::Clearance;
 use crate::common::types::Sequence;
 use crate::execution::ledger::{self, LedgerHandle, StateAt};
 use crate::execution::own_snapshot::{OwnSnapshot, Saving, SavingStep};
@@ -92,6 +93,8 @@ pub(super) struct Pruner<S> {
     ledger: LedgerHandle<S>,
     /// `None` if all blocks are kept.
     pub(super) retention: Option<Retention>,
+    /// `None` if the replica has no archive.
+    pub(super) clearance: Option<Arc<Clearance>>,
     saving: Option<Saving>,
     /// The last block that was weighed, and the size of the blocks from the snapshot up to it.
     weighed: (Sequence, u64),
@@ -111,6 +114,7 @@ impl<S: Storage> Pruner<S> {
             storage,
             ledger,
             retention: None,
+            clearance: None,
             saving: None,
             weighed,
             is_busy: false,
@@ -241,7 +245,11 @@ impl<S: Storage> Pruner<S> {
         let (floor, next) = (self.ledger.floor()?, young.min(stable).min(saved).min(pinned));
         let removed = next.0.saturating_sub(floor.0);
         let is_worth_it = next == saved || removed * MOVES_PER_WINDOW >= newest.0 - floor.0;
-        Ok((next > lowest && is_worth_it).then_some(next))
+        let wanted = (next > lowest && is_worth_it).then_some(next);
+        Ok(match self.clearance.as_ref().filter(|_| !mistake!("pruned-before-archived")) {
+            Some(clearance) => clearance.allow(wanted),
+            None => wanted,
+        })
     }
 
     /// Weighs further blocks between the snapshot and `newest`, and returns whether they call for a new snapshot. So the

@@ -7,6 +7,7 @@
 //!
 //! This host knows which states peers still read, so it also drives the pruning of blocks.
 
+use super::Clearance;
 use super::LedgerTask;
 use super::filling::{CertificateCheck, Filled, Filling};
 use super::pruning::{Pruner, Pruning, Retention, Served, SnapshotOutcome, state_bytes};
@@ -177,6 +178,13 @@ impl<S: Storage> TransferHost<S> {
     #[must_use]
     pub fn with_retention(mut self, retention: Option<Retention>) -> Self {
         self.pruner.retention = retention;
+        self
+    }
+
+    /// Lets this replica prune only what its archive has cleared, if it has one.
+    #[must_use]
+    pub fn with_clearance(mut self, clearance: Option<Arc<Clearance>>) -> Self {
+        self.pruner.clearance = clearance;
         self
     }
 

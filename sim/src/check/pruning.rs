@@ -13,6 +13,7 @@ use conclave_consensus::execution::storage::{StorageError, Table, TableReader as
 
 const SERVES: &str = "a state takes the place of pruned blocks";
 const FLOOR: &str = "the floor is where blocks begin";
+const ARCHIVED: &str = "only archived blocks are pruned";
 const VERIFIES: &str = "a pruned ledger verifies";
 
 impl<E: Simulated> Node<E> {
@@ -43,6 +44,18 @@ impl<E: Simulated> Node<E> {
             fabric.checks.report(property, what, now);
         }
         Ok(())
+    }
+
+    /// Checks the floor to which a replica with an archive is about to move.
+    pub(crate) fn check_archived(&self, fabric: &mut Fabric, floor: Sequence, granted: Sequence) {
+        if floor > granted {
+            let what = format!(
+                "r{} prunes below {floor}, and its archive has cleared the blocks below {granted}",
+                self.id
+            );
+            let now = fabric.now;
+            fabric.checks.report(ARCHIVED, what, now);
+        }
     }
 
     /// Verifies a pruned ledger at the end of a run as `ledger verify` does, and executes it again from its snapshot.

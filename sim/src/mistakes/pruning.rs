@@ -22,6 +22,12 @@ pub(super) const ALL: &[Mistake] = &[
         &[PRUNING],
     ),
     mistake(
+        "pruned-before-archived",
+        "blocks are pruned that the archive has not read back",
+        &["only archived blocks are pruned"],
+        &[PRUNING],
+    ),
+    mistake(
         "snapshot-not-served",
         "a replica that restarts does not serve its snapshot",
         SERVES,

@@ -5,6 +5,7 @@
 //! [`crate::node::transfer`] with the real state transfer. In place of the node's threads and their queues a process has
 //! inboxes and wake-ups, so that the seed decides in which order threads run.
 
+mod archive;
 pub mod disk;
 pub(crate) mod effects;
 pub(crate) mod feeds;
@@ -209,6 +210,8 @@ pub struct Node<E: Simulated = Pbft> {
     pub speed: Speed,
     /// The blocks that it keeps; `None` if it keeps all.
     pub retention: Option<Retention>,
+    /// The archive that has to clear the blocks before it prunes them, if it has one.
+    pub archive: Option<archive::Archive>,
     /// Time between two ticks, microseconds.
     pub tick: u64,
     /// The fate of writes that are not synced when the power fails; random where none is set.
@@ -281,6 +284,7 @@ impl<E: Simulated> Node<E> {
             paused_until: 0,
             speed,
             retention: None,
+            archive: None,
             tick,
             fate: None,
             power: None,
@@ -640,7 +644,8 @@ impl<E: Simulated> Node<E> {
             syncing: Vec::new(),
             writes: VecDeque::new(),
             transfer: transfer_of::<E>(fabric, id, Arc::clone(&self.ledger), reader.clone())
-                .with_retention(self.retention),
+                .with_retention(self.retention)
+                .with_clearance(self.archive.as_ref().map(|it| it.clearance.clone())),
             background: BackgroundHost::new(Arc::clone(&self.ledger), reader.clone()),
             accusations: reader.accusations().expect("memory can be read"),
             feeds: Feeds::new(reader.clone()),

@@ -10,7 +10,9 @@ use crate::keys;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::execution::ledger::LedgerHandle;
 use conclave_consensus::execution::storage::StorageError;
-use conclave_consensus::host::{Offence, TransferHost, TransferNote, TransferOutput, TransferTask};
+use conclave_consensus::host::{
+    LedgerTask, Offence, TransferHost, TransferNote, TransferOutput, TransferTask,
+};
 use conclave_consensus::state_sync::TransferMessage;
 use std::sync::Arc;
 
@@ -72,6 +74,7 @@ impl<E: Simulated> Node<E> {
             if process.ended.is_some() {
                 return;
             }
+            self.archive.iter_mut().for_each(|it| it.tick(fabric.now_ms()));
             let done = process.transfer.tick(fabric.now_ms());
             self.carry_out_transfer(fabric, done);
             if self.process.as_ref().is_none_or(|process| process.transfer.next_tick_ms() > 0) {
@@ -100,7 +103,12 @@ impl<E: Simulated> Node<E> {
             TransferOutput::Send { to, message, frame } => {
                 self.send_transfer(fabric, to, &message, frame);
             }
-            TransferOutput::Ledger(task) => self.task(fabric, Task::Ledger(task)),
+            TransferOutput::Ledger(task) => {
+                if let (LedgerTask::Prune(floor), Some(archive)) = (&task, &self.archive) {
+                    self.check_archived(fabric, *floor, archive.granted);
+                }
+                self.task(fabric, Task::Ledger(task));
+            }
             TransferOutput::Note(TransferNote::PartRefused { peer, .. }) => {
                 fabric.saw(&Fact::Blamed { replica: self.id, peer: peer.0, for_blocks: false });
             }

@@ -212,6 +212,7 @@ impl<E: Simulated> World<E> {
         }
         for (node, retention) in nodes.iter_mut().zip(&plan.retentions) {
             node.retention = *retention;
+            node.archive = (retention.is_some() && node.id.0 % 2 == 1).then(Default::default);
         }
         for (id, names) in &plan.traitors {
             nodes[usize::from(*id)].traitor = Some(Traitor::playing(&mut random, names));

@@ -12,7 +12,7 @@ use crate::agreement::evidence::Accusation;
 use crate::common::dispute::Dispute;
 use crate::common::message::{BlockReplies, Checkpoint, EpochEnd, SignedRequest};
 use crate::common::roster::Learner;
-use crate::common::types::{ReplicaId, Sequence, SessionId};
+use crate::common::types::{ReplicaId, Sequence, SessionId, Timestamp};
 use crate::common::version::{ClusterVersion, Consent};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::PublicKey;
@@ -201,6 +201,35 @@ pub struct StatusDetails {
     pub ledger_ahead_ms: Option<u64>,
     /// Whether its disk is too full for the pruning snapshot that is due.
     pub snapshot_lacks_space: bool,
+    /// The state of its archive, if it writes one.
+    pub archive: Option<ArchiveStatus>,
+}
+
+/// How far a replica's archive is.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct ArchiveStatus {
+    /// The last block that the archive is known to have; `None` until it was opened.
+    pub height: Option<Sequence>,
+    /// The time of the oldest block that it lacks, if it lacks any.
+    pub behind_since: Option<Timestamp>,
+    /// The height of its newest snapshot.
+    pub snapshot: Option<Sequence>,
+    /// The longest that a block should wait for its segment.
+    pub interval_ms: u64,
+    /// Why archiving and pruning wait, in words, if they do.
+    pub trouble: Option<String>,
+    /// The kind of that trouble, in one word.
+    pub cause: Option<String>,
+}
+
+impl ArchiveStatus {
+    /// For how long the oldest block that the archive lacks has waited, in milliseconds.
+    #[must_use]
+    pub fn lag_ms(&self, now: Timestamp) -> u64 {
+        self.behind_since.map_or(0, |since| now.0.saturating_sub(since.0))
+    }
 }
 
 /// One frame's way to a peer.

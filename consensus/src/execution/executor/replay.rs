@@ -2,10 +2,10 @@
 
 use super::{Executor, OpenError};
 use crate::common::membership::Genesis;
-use crate::common::message::CheckpointCertificate;
+use crate::common::message::{CheckpointCertificate, EpochEnd};
 use crate::common::types::{ReplicaId, Sequence};
 use crate::execution::applications::Version;
-use crate::execution::ledger::StoredBlock;
+use crate::execution::ledger::{LedgerHandle, StateAt, StoredBlock};
 use crate::execution::registry::Registry;
 use crate::execution::staging::TransferTarget;
 use crate::execution::state_machine::StateMachine;
@@ -200,6 +200,22 @@ impl<S: Storage, M: StateMachine> Replay<S, M> {
         let differs = certificate.checkpoint.state_root != root;
         Ok(differs
             .then(|| "executing the batches leads to another state than certified".to_owned()))
+    }
+
+    /// Keeps the proven end of an epoch, which a snapshot needs.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn keep_end(&mut self, end: EpochEnd) -> Result<(), StorageError> {
+        self.executor.store_epoch_ends(&[end])
+    }
+
+    /// Its ledger, which has no blocks, and the present state.
+    pub(crate) fn present(
+        &self,
+    ) -> Result<(LedgerHandle<impl Storage + use<S, M>>, StateAt), StorageError> {
+        let now = self.state.snapshot()?;
+        Ok((self.executor.reader(), StateAt { trie: now.clone(), tables: now }))
     }
 
     /// The first key of the replicated tables at which a ledger differs from this state.

@@ -58,6 +58,15 @@ impl StoredBlock {
         wire::decode_stored(bytes)
     }
 
+    /// Whether the batch and the results are those that the header names. The header does not cover the commit certificate.
+    #[must_use]
+    pub fn matches_header(&self) -> bool {
+        let requests = self.batch.requests.iter().map(|request| request.digest());
+        self.header.batch == self.batch.digest()
+            && self.results.iter().map(|result| result.request).eq(requests)
+            && results_tree(&self.results).root() == self.header.results_root
+    }
+
     /// The decided batch with its proof, as an engine checks it.
     #[must_use]
     pub fn committed(&self) -> Committed {
@@ -185,13 +194,7 @@ impl<S: Storage> LedgerHandle<S> {
         };
         let expected = if height == first.lowest { lowest.hash() } else { lowest.parent };
         let StoredBlock { header: filled, results, batch, certificate } = block;
-        let requests = batch.requests.iter().map(|request| request.digest());
-        let proven = filled.height == height
-            && filled.hash() == expected
-            && filled.batch == batch.digest()
-            && results.iter().map(|result| result.request).eq(requests)
-            && results_tree(results).root() == filled.results_root;
-        if !proven {
+        if filled.height != height || filled.hash() != expected || !block.matches_header() {
             return Err(FillError::Unproven(height.next()));
         }
         let mut write = WriteBatch::default();

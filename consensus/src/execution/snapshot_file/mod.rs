@@ -36,4 +36,4 @@ pub use error::SnapshotError;
 pub use format::FORMAT;
 pub use reader::{Part, Summary, read, read_against};
 pub use restore::{restore, restore_against};
-pub use writer::SnapshotWriter;
+pub use writer::{Chunks, SnapshotWriter, of_replay};

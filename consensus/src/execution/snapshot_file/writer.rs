@@ -3,9 +3,12 @@
 use super::format;
 use crate::common::message::EpochEnd;
 use crate::common::types::Epoch;
-use crate::execution::ledger::{self, LedgerHandle, StateAt, epoch_end_key};
+use crate::execution::executor::Replay;
+use crate::execution::ledger::{self, LedgerHandle, StateAt, StoredBlock, epoch_end_key};
 use crate::execution::staging::TransferTarget;
+use crate::execution::state_machine::StateMachine;
 use crate::execution::storage::{Storage, StorageError, Table};
+use std::io::{self, Read};
 use std::ops::ControlFlow;
 
 /// A chunk ends with the record with which it reaches this size. It is small in tests, so that a file has many. Bytes.
@@ -45,13 +48,26 @@ impl<S: Storage> SnapshotWriter<S> {
         target: TransferTarget,
         state: StateAt,
     ) -> Result<Self, StorageError> {
-        let mut block = Vec::new();
         // Without signatures an engine needs the proof that the ledger keeps of the block, as after a transfer.
-        if !ledger.faults().replicas_may_lie() {
-            let stored = ledger::stored_block(ledger.storage(), target.height())?;
-            format::put_value(&mut block, &stored);
+        let needs_block = !ledger.faults().replicas_may_lie();
+        let block = needs_block
+            .then(|| ledger::stored_block(ledger.storage(), target.height()))
+            .transpose()?;
+        Ok(Self::with_block(ledger, target, state, block.as_ref()))
+    }
+
+    /// As [`Self::new`], for a storage that keeps no blocks.
+    fn with_block(
+        ledger: LedgerHandle<S>,
+        target: TransferTarget,
+        state: StateAt,
+        stored: Option<&StoredBlock>,
+    ) -> Self {
+        let mut block = Vec::new();
+        if let Some(stored) = stored.filter(|_| !ledger.faults().replicas_may_lie()) {
+            format::put_value(&mut block, stored);
         }
-        Ok(Self { ledger, target, state, block, next: Cursor::Beginning })
+        Self { ledger, target, state, block, next: Cursor::Beginning }
     }
 
     /// The state that is written.
@@ -134,5 +150,46 @@ impl<S: Storage> Iterator for SnapshotWriter<S> {
             }
         }
         (!chunk.is_empty()).then_some(Ok(chunk))
+    }
+}
+
+/// The chunks of a snapshot of a replay's present state, whose certificate must have been checked by executing its block, or by beginning
+/// there. Where replicas sign nothing, a snapshot also needs that block.
+///
+/// # Errors
+/// When the storage fails.
+pub fn of_replay<S: Storage, M: StateMachine>(
+    replay: &Replay<S, M>,
+    target: TransferTarget,
+    block: Option<&StoredBlock>,
+) -> Result<impl Iterator<Item = Result<Vec<u8>, StorageError>> + use<S, M>, StorageError> {
+    let (ledger, state) = replay.present()?;
+    Ok(SnapshotWriter::with_block(ledger, target, state, block))
+}
+
+/// Reads the bytes of chunks one after the other. An error of theirs becomes the source of an [`io::Error`].
+pub struct Chunks<I> {
+    chunk: io::Cursor<Vec<u8>>,
+    rest: I,
+}
+
+impl<I> Chunks<I> {
+    /// Begins before the first chunk.
+    pub fn new(chunks: I) -> Self {
+        Self { chunk: io::Cursor::default(), rest: chunks }
+    }
+}
+
+impl<I, E> Read for Chunks<I>
+where
+    I: Iterator<Item = Result<Vec<u8>, E>>,
+    E: std::error::Error + Send + Sync + 'static,
+{
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.chunk.position() == self.chunk.get_ref().len() as u64 {
+            let next = self.rest.next().transpose().map_err(io::Error::other)?;
+            self.chunk = io::Cursor::new(next.unwrap_or_default());
+        }
+        self.chunk.read(buffer)
     }
 }

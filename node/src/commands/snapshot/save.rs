@@ -13,10 +13,10 @@ use conclave_config::ExitCode;
 use conclave_config::home::node_config::NodeHome;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::ledger::awaits_certified_state;
-use conclave_consensus::execution::snapshot_file::{self, Part, SnapshotError};
+use conclave_consensus::execution::snapshot_file::{self, Chunks, Part, SnapshotError};
 use indicatif::DecimalBytes;
 use serde_json::json;
-use std::io::{self, BufReader, Cursor, Read, Write};
+use std::io::{self, BufReader, Read, Write};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -118,28 +118,8 @@ fn stopped(home: &Home) -> Result<Source, CommandError> {
     let journal = home.journal().ok().and_then(|it| home.protocol.journaled(it.records, &tip).ok());
     extension.take(journal.into_iter().collect());
     let last_block = extension.last_left().unwrap_or(tip.height);
-    let bytes = Box::new(Chunks { rest: writer, chunk: Cursor::default() });
+    let bytes = Box::new(Chunks::new(writer));
     Ok(Source { bytes, last_block, is_ready: false, is_running: false })
-}
-
-/// Reads the bytes of chunks one after the other.
-struct Chunks<I> {
-    chunk: Cursor<Vec<u8>>,
-    rest: I,
-}
-
-impl<I, E> Read for Chunks<I>
-where
-    I: Iterator<Item = Result<Vec<u8>, E>>,
-    E: std::error::Error + Send + Sync + 'static,
-{
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        if self.chunk.position() == self.chunk.get_ref().len() as u64 {
-            let next = self.rest.next().transpose().map_err(io::Error::other)?;
-            self.chunk = Cursor::new(next.unwrap_or_default());
-        }
-        self.chunk.read(buffer)
-    }
 }
 
 /// Writes to the file whatever is read.
