@@ -142,6 +142,26 @@ groups:
           runbook: docs/operate/routine.md#prune-old-blocks
           action: Free disk space before the ledger fills the rest. The replica's log says how much the snapshot needs.
 
+      - alert: ConclaveArchiveStopped
+        expr: conclave_archive_stopped > 0
+        for: 10m
+        labels: { severity: critical }
+        annotations:
+          summary: "The archive of {{ $labels.instance }} has stopped ({{ $labels.cause }}), so nothing is backed up or pruned"
+          runbook: docs/operate/incidents.md#an-archive-has-stopped
+          action: >-
+            `conclave doctor` names the object and the cause. Fix it before the disk fills. Removing `archive` from node.toml
+            lets the replica prune again, and the archive then lacks those blocks.
+
+      - alert: ConclaveArchiveBehind
+        expr: conclave_archive_lag_seconds > conclave_archive_interval_seconds + 1800
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The archive of {{ $labels.instance }} is {{ $value | humanizeDuration }} behind"
+          runbook: docs/operate/incidents.md#an-archive-has-stopped
+          action: A new archive needs time for the old blocks. If the lag grows, the store or the link to it is too slow.
+
       - alert: ConclaveClockApart
         expr: abs(conclave_peer_clock_ahead_seconds) > 2
         for: 2m

@@ -177,6 +177,20 @@ tests:
         eval_time: 1m
         exp_samples:
           - { labels: 'ALERTS{alertname="ConclaveSnapshotLacksSpace", alertstate="firing", instance="a", severity="critical"}', value: 1 }
+  - interval: 1m
+    input_series:
+      - { series: 'conclave_archive_stopped{instance="a",cause="full"}', values: '1x20' }
+      - { series: 'conclave_archive_stopped{instance="b",cause="none"}', values: '0x20' }
+      - { series: 'conclave_archive_lag_seconds{instance="a"}', values: '2400+60x20' }
+      - { series: 'conclave_archive_lag_seconds{instance="b"}', values: '2400x20' }
+      - { series: 'conclave_archive_interval_seconds{instance="a"}', values: '600x20' }
+      - { series: 'conclave_archive_interval_seconds{instance="b"}', values: '600x20' }
+    promql_expr_test:
+      - expr: ALERTS{alertname=~"ConclaveArchive.*", alertstate="firing"}
+        eval_time: 15m
+        exp_samples:
+          - { labels: 'ALERTS{alertname="ConclaveArchiveStopped", alertstate="firing", cause="full", instance="a", severity="critical"}', value: 1 }
+          - { labels: 'ALERTS{alertname="ConclaveArchiveBehind", alertstate="firing", instance="a", severity="warning"}', value: 1 }
   - interval: 15s
     input_series:
       - { series: 'conclave_peer_clock_ahead_seconds{instance="a",peer="2"}', values: '-3600x20' }

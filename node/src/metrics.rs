@@ -1,5 +1,6 @@
 //! The numbers that `/metrics` shows, in the text format of OpenMetrics.
 
+mod archive;
 mod disk;
 mod endpoints;
 mod governance;
@@ -28,6 +29,7 @@ use prometheus_client::registry::{Registry, Unit};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use archive::ArchiveMetrics;
 pub use disk::DiskMetrics;
 pub use endpoints::EndpointMetrics;
 use governance::GovernanceMetrics;
@@ -118,6 +120,7 @@ pub struct Metrics {
     pub(crate) governance: GovernanceMetrics,
     /// The ledger's floor and the replica's own snapshot.
     pub(crate) pruning: PruningMetrics,
+    pub(crate) archive: ArchiveMetrics,
     pub(crate) ordered: OrderedBytes,
     /// This replica's messages and proposals.
     pub(crate) steps: StepMetrics,
@@ -199,6 +202,7 @@ impl Default for Metrics {
             disk: DiskMetrics::default(),
             governance: GovernanceMetrics::default(),
             pruning: PruningMetrics::default(),
+            archive: ArchiveMetrics::default(),
             ordered: OrderedBytes::default(),
             steps: StepMetrics::default(),
             quorum: Gauge::default(),
@@ -245,6 +249,7 @@ impl Default for Metrics {
         metrics.disk.register(conclave);
         metrics.governance.register(conclave);
         metrics.pruning.register(conclave);
+        metrics.archive.register(conclave);
         metrics.ordered.register(conclave);
         metrics.steps.register(conclave);
         metrics.register_process(&mut registry);

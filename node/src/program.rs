@@ -3,8 +3,8 @@
 //! Clap parses the arguments, each command interprets them and runs, and `main` turns the result into the exit code.
 
 use crate::commands::{
-    CommandError, check_genesis, consent, independent, init, join_file, keygen, ledger, prepare,
-    probe, recover, rejoin, repair, snapshot, testnet, transfer_leadership,
+    CommandError, archive, check_genesis, consent, independent, init, join_file, keygen, ledger,
+    prepare, probe, recover, rejoin, repair, snapshot, testnet, transfer_leadership,
 };
 use crate::log::{self, LineFormat};
 use crate::server::{
@@ -72,6 +72,8 @@ enum Command {
     TransferLeadership(transfer_leadership::TransferLeadershipArgs),
     /// Save a replica's certified state in one file, check such a file, or restore it.
     Snapshot(snapshot::SnapshotArgs),
+    /// Begin the archive of a replica, check an archive, or execute its blocks again.
+    Archive(archive::ArchiveArgs),
     /// Inspect the ledger of a node, or rebuild that of a stopped one.
     Ledger(ledger::LedgerArgs),
     /// Move, mark or copy the files of a stopped replica, also in a container without a shell.
@@ -176,6 +178,7 @@ fn run(command: Command, home: Option<&PathBuf>) -> Result<ExitCode, CommandErro
         Command::Snapshot(args) => {
             snapshot::run(args, &mut std::io::stdout()).map(|()| ExitCode::Ok)
         }
+        Command::Archive(args) => archive::run(args).map(|()| ExitCode::Ok),
         Command::Rejoin(args) => rejoin::run(args).map(|()| ExitCode::Ok),
         Command::Repair(args) => repair::run(args).map(|()| ExitCode::Ok),
         Command::Ledger(args) => ledger::run(args),

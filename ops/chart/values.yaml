@@ -28,6 +28,9 @@ settings:
   client_listen_address: 0.0.0.0:27101
   http_address: 0.0.0.0:27102
 
+# The name of a Secret with the file `archive-credentials`, if `settings.archive` names a bucket.
+archiveSecret: ""
+
 # Kubernetes does not let an upgrade change these.
 storage:
   size: 20Gi

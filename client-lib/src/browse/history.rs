@@ -13,8 +13,9 @@ use conclave_consensus::clients::frames::browse_wire::{
     Entry, ITEMS_MAX, PageEnd, Query, Reply, Unavailable,
 };
 use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::clients::receipt::application_words;
+use conclave_consensus::clients::receipt::{Receipt, application_words};
 use conclave_consensus::common::membership::Member;
+use conclave_consensus::common::message::SignedRequest;
 use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::types::{ClientId, Sequence, Timestamp};
 use conclave_consensus::common::wire;
@@ -547,6 +548,36 @@ impl Browser {
     }
 }
 
+impl Change {
+    /// The changes of a key by the request of a verified receipt, the newest first. A sealed value stays as the block has it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn proven_by(key: &[u8], receipt: &Receipt, organization: Option<&str>) -> Vec<Self> {
+        let position = RequestPosition { height: receipt.header.height, index: receipt.path.index };
+        let describe =
+            |Found { change, position, client, call, call_without_key, proposal, recovered }| {
+                let organization = organization.map(|name| (name.to_owned(), Mark::Proven));
+                let author =
+                    Author { client, organization, name: None, replica: None, proposal, recovered };
+                let (protection, timestamp) = (Protection::Plain, receipt.header.timestamp);
+                Self {
+                    change,
+                    protection,
+                    position,
+                    timestamp,
+                    author,
+                    call,
+                    call_without_key,
+                    mark: Mark::Proven,
+                }
+            };
+        found_in_request(key, position, &receipt.request, &receipt.result)
+            .into_iter()
+            .map(describe)
+            .collect()
+    }
+}
+
 impl Found {
     fn bytes(&self) -> usize {
         let value = if let KeyChange::Put { value, .. } = &self.change { value.len() } else { 0 };
@@ -587,12 +618,20 @@ fn answers(query: &Query, entries: &[Entry]) -> bool {
 
 /// The changes of a key by one request, the newest first.
 fn found_in_entry(key: &[u8], entry: &Entry) -> Vec<Found> {
-    let (position, client) = (entry.position(), entry.request.key().client);
-    let changes = changes_of(key, &entry.request, &entry.result).into_iter();
-    let asked = |words: fn(&[u8]) -> Option<String>| entry.request.operations().and_then(words);
+    found_in_request(key, entry.position(), &entry.request, &entry.result)
+}
+
+fn found_in_request(
+    key: &[u8],
+    position: RequestPosition,
+    request: &SignedRequest,
+    result: &[u8],
+) -> Vec<Found> {
+    let (client, changes) = (request.key().client, changes_of(key, request, result).into_iter());
+    let asked = |words: fn(&[u8]) -> Option<String>| request.operations().and_then(words);
     let (call, call_without_key) =
         (asked(application_words::asked), asked(application_words::asked_without_key));
-    let (proposal, recovered) = match governance_reply(entry) {
+    let (proposal, recovered) = match governance_reply(result) {
         Some(governance::Reply::Deployed { proposal, .. }) => (Some(proposal), false),
         Some(governance::Reply::Recovered { proposal, .. }) => (Some(proposal), true),
         _ => (None, false),
@@ -611,8 +650,8 @@ fn found_in_entry(key: &[u8], entry: &Entry) -> Vec<Found> {
         .collect()
 }
 
-fn governance_reply(entry: &Entry) -> Option<governance::Reply> {
-    let outcome = wire::decode(&entry.result, wire::FRAME_BYTES_MAX).ok()?;
+fn governance_reply(result: &[u8]) -> Option<governance::Reply> {
+    let outcome = wire::decode(result, wire::FRAME_BYTES_MAX).ok()?;
     let Outcome::Executed(result) = outcome else { return None };
     governance::Reply::decode(&result)
 }

@@ -11,6 +11,8 @@
 //! http_address = "127.0.0.1:27102"    # optional: without it there is no HTTP
 //! keep_hours = 720                    # optional: without it no block is pruned
 //! snapshot_after_mb = 256             # optional
+//! archive = "s3://harbor/ledger"      # optional: or a folder
+//! archive_minutes = 10                # optional
 //! independent = true                  # optional
 //!
 //! [addresses]                         # optional: where other replicas are now, by id, if not where the genesis says
@@ -28,6 +30,7 @@
 
 mod environment;
 
+use crate::archive::Location;
 use crate::error::ConfigError;
 use crate::genesis;
 use crate::genesis::join_file;
@@ -163,11 +166,17 @@ pub struct NodeSettings {
     pub independent: bool,
     /// The most of the state trie that is kept in memory. Units: MiB.
     pub trie_cache_mb: u64,
+    /// Where the replica archives its blocks and snapshots; nowhere if absent.
+    pub archive: Option<Location>,
+    /// The longest that a stable block waits to be archived.
+    pub archive_interval: Duration,
 }
 
 impl NodeSettings {
     /// Default of `trie_cache_mb`.
     pub const TRIE_CACHE_MB: u64 = 384;
+    /// Default of `archive_minutes`.
+    pub const ARCHIVE_MINUTES: u64 = 10;
 
     /// As [`NodeConfig::load`]. A home without a file has the defaults, since a program may have made its [`NodeHome`] itself.
     ///
@@ -197,6 +206,8 @@ impl NodeSettings {
             "http_address",
             "keep_hours",
             "snapshot_after_mb",
+            "archive",
+            "archive_minutes",
             "independent",
             "addresses",
             "log",
@@ -244,7 +255,11 @@ impl NodeSettings {
             trie_cache_mb = trie.unwrap_or(trie_cache_mb);
         }
         let independent = file.optional_boolean("independent")?.unwrap_or(false);
-        Ok(Self { config, independent, trie_cache_mb })
+        let archive = archive(&file)?.map(|it| it.within(path.parent().unwrap_or(Path::new(""))));
+        let minutes = file.optional_number("archive_minutes", 0..=100_000)?;
+        let archive_interval =
+            Duration::from_secs(60).mul_f64(minutes.unwrap_or(Self::ARCHIVE_MINUTES as f64));
+        Ok(Self { config, independent, trie_cache_mb, archive, archive_interval })
     }
 }
 
@@ -416,6 +431,12 @@ pub(crate) fn cluster(file: &Section<'_>) -> Result<Option<Digest>, ConfigError>
             format!("`cluster` is {}: {error}; expected {expected}", shown(text)),
         )
     })
+}
+
+fn archive(file: &Section<'_>) -> Result<Option<Location>, ConfigError> {
+    let text = file.optional_string("archive", "a folder or \"s3://BUCKET/PREFIX\", in quotes")?;
+    let invalid = |why| file.error_at("archive", format!("`archive` is not valid: {why}"));
+    text.map(|it| it.parse().map_err(invalid)).transpose()
 }
 
 fn socket(file: &Section<'_>, key: &str) -> Result<Option<SocketAddr>, ConfigError> {

@@ -4,6 +4,7 @@
 //! Only a command's result goes to stdout. A failure is one [`CommandError`], which main prints to stderr and turns
 //! into the process's exit code.
 
+pub(crate) mod archive;
 pub mod check_genesis;
 pub mod consent;
 pub mod independent;

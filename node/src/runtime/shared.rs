@@ -293,6 +293,7 @@ impl Shared {
         details.ledger_differences = self.failure.divergences.load(Ordering::Relaxed);
         details.ledger_ahead_ms = self.clocks.ledger_ahead_ms();
         details.snapshot_lacks_space = self.metrics.pruning.lacks_space();
+        details.archive = self.metrics.archive.status();
         details.floor = Some(self.metrics.pruning.floor());
         details.first_block = Some(Sequence(self.progress.first_block.load(Ordering::Relaxed)));
         details.recent_view_changes = Some(self.view_changes.recent());
@@ -363,6 +364,7 @@ impl Shared {
             "height": status.height.0,
             "first_block": self.progress.first_block.load(Ordering::Relaxed),
             "floor": self.metrics.pruning.floor().0,
+            "archive": self.metrics.archive.status(),
             "decided": status.engine.decided.0,
             "checkpoint": status.engine.stable.0,
             "disputed_height": self.ledger.disputed_height(),

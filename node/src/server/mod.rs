@@ -8,6 +8,7 @@
 //! `threads` (their start and their end), `endpoints` (the
 //! transport's configuration and the receivers of its events), `wiring` (the queues and handles of each thread).
 
+mod archiving;
 mod caches;
 mod endpoints;
 mod error;
@@ -237,6 +238,7 @@ struct Node {
     resources: SharedResources,
     /// The blocks that the ledger keeps; `None` if it keeps all.
     retention: Option<Retention>,
+    archive: Option<archiving::Archiving>,
     is_independent: bool,
     trie_cache_bytes: usize,
     listen: SocketAddr,
@@ -274,6 +276,7 @@ impl Node {
             data: home.config.data.clone(),
             resources: SharedResources::new(block_cache_mb, write_buffer_mb),
             retention: home.config.retention(),
+            archive: archiving::Archiving::of(settings),
             is_independent: settings.independent,
             trie_cache_bytes: usize::try_from(trie_cache_mb << 20).unwrap_or(usize::MAX),
             listen: home.listen_address,

@@ -91,6 +91,7 @@ pub(super) struct Threads<M> {
     scans: Thread<()>,
     feeds: Thread<()>,
     home: Thread<()>,
+    archive: Option<Thread<()>>,
 }
 
 /// Creates the pool that verifies for this replica; it has no threads yet.
@@ -196,6 +197,7 @@ impl<M: Clone + Send + Sync + std::fmt::Debug + 'static> Threads<M> {
         let status_thread = status_thread(&status_queue, &executor, &clients, &shared);
         let browse = browse_thread(node, &queues, &executor, &clients, &shared)?;
         let feeds = start_feeds(&queues, executor.reader(), &clients, &shared)?;
+        let archive = super::archiving::start(node, executor.reader(), failure)?;
         let ends = (&mesh, &clients);
         let mut executor =
             executor_thread(executor, &verify, &queues, ingress_host, ends, &shared, &transfer);
@@ -249,6 +251,7 @@ impl<M: Clone + Send + Sync + std::fmt::Debug + 'static> Threads<M> {
             scans,
             feeds,
             home,
+            archive,
         })
     }
 
@@ -279,6 +282,7 @@ impl<M: Clone + Send + Sync + std::fmt::Debug + 'static> Threads<M> {
             self.hand_over(node);
         }
         self.shared.snapshots.close();
+        self.archive.map(Thread::end).transpose()?;
         self.home.end()?;
         self.mesh.shutdown();
         self.clients.shutdown();

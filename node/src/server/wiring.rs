@@ -280,7 +280,9 @@ pub(super) fn start_transfer<M>(
     );
     report_pruning(node, ledger, executor)?;
     Ok(Transfer::start(TransferConfig {
-        host: host.with_retention(node.retention),
+        host: host
+            .with_retention(node.retention)
+            .with_clearance(node.archive.as_ref().map(|it| it.clearance.clone())),
         executor: queues.executor.clone(),
         failure: failure.clone(),
         abuse_budget: abuse_budget.clone(),

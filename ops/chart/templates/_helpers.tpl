@@ -83,6 +83,9 @@ env:
   - { name: CONCLAVE_SOURCE, value: /etc/conclave }
   - name: CONCLAVE_CLUSTER_VERSION
     value: {{ .Values.clusterVersion | default "" | required "clusterVersion is missing; give the one that `conclave status` shows, or 5 for a new cluster" | quote }}
+  {{- if .Values.archiveSecret }}
+  - { name: AWS_SHARED_CREDENTIALS_FILE, value: /etc/conclave/archive-credentials }
+  {{- end }}
   {{- range $key, $value := .Values.settings }}
   - { name: CONCLAVE_NODE_{{ upper $key }}, value: {{ quote $value }} }
   {{- end }}

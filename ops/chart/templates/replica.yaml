@@ -69,6 +69,11 @@ spec:
               - configMap: { name: {{ .Release.Name }} }
               - secret:
                   name: {{ required "keySecret is missing; name the Secret that has the replica's key" .Values.keySecret | quote }}
+              {{- with .Values.archiveSecret }}
+              - secret:
+                  name: {{ quote . }}
+                  items: [{ key: archive-credentials, path: archive-credentials }]
+              {{- end }}
         {{- include "conclave.items" .Values.extraVolumes | indent 8 }}
   volumeClaimTemplates:
     - metadata:

@@ -3,7 +3,7 @@
 use clap::Args;
 use conclave_client_lib::client::DetailedStatus;
 use conclave_client_lib::text::shown;
-use conclave_config::{Algorithm, ExitCode};
+use conclave_config::{Algorithm, ExitCode, date};
 use conclave_consensus::clients::frames::client_wire::{LastSuspicion, NodeStatus};
 use conclave_consensus::common::quorum::Quorums;
 use serde_json::{Value, json};
@@ -37,6 +37,10 @@ impl Status {
             Format::Simple | Format::Table => {
                 table(rows, sizes, Algorithm::of(client.genesis()).view_or_term()).print()?;
                 print(survey.text().as_bytes())?;
+                print(
+                    String::from_iter(rows.iter().chain(&survey.learners).filter_map(archive_line))
+                        .as_bytes(),
+                )?;
                 tell_reasons(rows);
                 tell_reasons(&survey.learners);
             }
@@ -54,6 +58,28 @@ impl Status {
             Failure { message: format!("{}\n  {problem} {advice}", failure.message), ..failure }
         })
     }
+}
+
+/// Says how far a replica's archive is, if it has one.
+fn archive_line(row: &DetailedStatus) -> Option<String> {
+    let (archive, status) =
+        (row.details.as_ref()?.archive.as_ref()?, row.replica.status.as_ref().ok()?);
+    let mut parts = Vec::from_iter(archive.height.map(|height| format!("up to block {height}")));
+    if let Some((height, since)) = archive.height.zip(archive.behind_since) {
+        parts.push(format!(
+            "{} behind since {}",
+            status.height.0.saturating_sub(height.0),
+            date(since)
+        ));
+    }
+    parts.extend(
+        archive
+            .trouble
+            .iter()
+            .map(|it| format!("stopped: {}", printable_start(it, REASON_CHARACTERS_MAX))),
+    );
+    let words = if parts.is_empty() { "not opened yet".to_owned() } else { parts.join(", ") };
+    Some(format!("archive of replica {}: {words}\n", row.replica.member.id))
 }
 
 /// Prints to stderr why replicas are not ready, as each of them reports it.
@@ -189,6 +215,7 @@ pub(crate) fn json_rows(rows: &[DetailedStatus], sizes: Quorums) -> Vec<Value> {
                 "peers_up": status.peers_up,
                 "disconnected": row.details.as_ref().map(|details| &details.disconnected),
                 "floor": floor(row),
+                "archive": row.details.as_ref().map(|details| &details.archive),
                 "disk_low": row.details.as_ref().map(|details| details.disk_low),
                 "version": status.version,
                 "cpu_us": status.cpu_us,

@@ -1,5 +1,6 @@
 //! The commands that browse the ledger, and that fetch and check receipts, tokens and evidence.
 
+mod archived;
 pub(crate) mod block;
 pub(crate) mod browsing;
 mod document;

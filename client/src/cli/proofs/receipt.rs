@@ -30,7 +30,7 @@ pub(crate) struct ReceiptCommand {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Fetches the receipt of a version of a key from a running cluster; it shows the whole transaction
+    /// Fetches the receipt of a version of a key from a running cluster or an archive; it shows the whole transaction
     Get(GetReceipt),
     /// Checks a receipt or a disclosure offline; exits 0 only if it proves what it says
     Verify(Verify),

@@ -1,4 +1,4 @@
-//! `conclave receipt get`: the receipt of any version of a key, from a running cluster.
+//! `conclave receipt get`: the receipt of any version of a key, from a running cluster or an archive.
 
 use clap::Args;
 use conclave_client_lib::browse::{BrowseError, Browser, Change, HistoryOptions};
@@ -12,13 +12,14 @@ use serde_json::Value;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
+use super::archived::{Archived, FromArchive, Source};
 use super::browsing::{author_text, gap_text, no_key, quoted, suspects_json, warn_of_suspects};
 use super::history::{change_json, last_delete};
 use crate::cli::common::disclosing::Labels;
 use crate::cli::common::receipt_file::VersionOption;
 use crate::cli::common::typed::Typed;
 use crate::cli::common::write_out;
-use crate::cli::common::{Common, closing, require_proofs};
+use crate::cli::common::{Common, closing, require_proofs, run_blocking};
 use crate::cli::output::{Failure, Format, print, print_json, printable, warn};
 
 /// Arguments of `receipt get`.
@@ -39,6 +40,8 @@ pub(crate) struct GetReceipt {
     #[arg(long, conflicts_with = "receipt_version")]
     disclose: bool,
     #[command(flatten)]
+    archive: FromArchive,
+    #[command(flatten)]
     labels: Labels,
     #[command(flatten)]
     format: VersionOption,
@@ -49,6 +52,10 @@ pub(crate) struct GetReceipt {
 impl GetReceipt {
     pub(crate) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
         let key = self.typed.key(&self.key)?;
+        if let Some((source, height)) = self.archive.source(common)?.zip(self.height) {
+            let Archived { change, text } = self.in_archive(source, &key, Sequence(height)).await?;
+            return self.finish(common, &key, change, text, Value::Array(Vec::new())).await;
+        }
         let client = common.connect()?.with_envelopes();
         require_proofs(client.genesis(), "receipts")?;
         let fetch = async {
@@ -71,7 +78,7 @@ impl GetReceipt {
             };
             Ok::<_, BrowseError>((browser, change, receipt, text))
         };
-        let (browser, change, fetched, text) = closing(&client, fetch).await?;
+        let (browser, mut change, fetched, text) = closing(&client, fetch).await?;
         warn_of_suspects(&browser);
         if let Some(why) = &fetched.incomplete {
             warn(&format!(
@@ -79,26 +86,40 @@ impl GetReceipt {
                  client: {why}"
             ));
         }
+        if common.format(Format::Simple) != Format::Json {
+            // The sentence names no more than the file proves.
+            let facts = fetched.receipt.verify(client.genesis(), &[]);
+            let author = &mut change.author;
+            (author.name, author.replica) = (None, None);
+            author
+                .organization
+                .take_if(|_| !matches!(facts, Ok(Facts::Request(it)) if it.organization.is_some()));
+        }
+        self.finish(common, &key, change, text, suspects_json(&browser)).await
+    }
+
+    /// Writes the receipt, and says what it proves.
+    async fn finish(
+        &self,
+        common: &Common,
+        key: &[u8],
+        change: Change,
+        text: String,
+        suspects: Value,
+    ) -> Result<ExitCode, Failure> {
         if !write_out(&self.out, text.into_bytes()).await? {
             return Ok(ExitCode::Ok);
         }
         if common.format(Format::Simple) == Format::Json {
             let mut object = change_json(&change);
-            insert_bytes(&mut object, "key", &key);
-            object.insert("suspects".into(), suspects_json(&browser));
+            insert_bytes(&mut object, "key", key);
+            object.insert("suspects".into(), suspects);
             print_json(&Value::from(object))?;
         } else {
             let version = change.change.version();
             let did = version.map_or("deleted".to_owned(), |it| format!("wrote version {it} of"));
-            // The sentence names no more than the file proves.
-            let mut author = change.author.clone();
-            (author.name, author.replica) = (None, None);
-            let facts = fetched.receipt.verify(client.genesis(), &[]);
-            author
-                .organization
-                .take_if(|_| !matches!(facts, Ok(Facts::Request(it)) if it.organization.is_some()));
-            let (file, author) = (self.out.display(), printable(&author_text(&author)));
-            let (key, height) = (quoted(&key), change.position.height);
+            let (file, author) = (self.out.display(), printable(&author_text(&change.author)));
+            let (key, height) = (quoted(key), change.position.height);
             let more = match &change.change {
                 _ if !self.disclose => "",
                 KeyChange::Put { value, .. } if !is_marked(value) => {
@@ -122,11 +143,26 @@ impl GetReceipt {
     ) -> Result<Change, BrowseError> {
         let mut changes = browser.changes_in(key, height).await?.into_iter();
         let is_meant = |it: &Change| self.version.is_none() || it.change.version() == self.version;
-        changes.find(is_meant).ok_or_else(|| {
-            let did =
-                self.version.map_or("change".to_owned(), |it| format!("write version {it} of"));
-            BrowseError::NotFound(format!("block {height} did not {did} {}", quoted(key)))
-        })
+        changes.find(is_meant).ok_or_else(|| self.not_in_block(key, height))
+    }
+
+    async fn in_archive(
+        &self,
+        source: Source,
+        key: &[u8],
+        height: Sequence,
+    ) -> Result<Archived, Failure> {
+        require_proofs(&source.genesis, "receipts")?;
+        let (wanted, version, format) = (key.to_vec(), self.version, self.format.get());
+        let found = run_blocking(move || {
+            source.receipt((&wanted, height), |it| version.is_none() || it == version, format)
+        });
+        Ok(found.await?.ok_or_else(|| self.not_in_block(key, height))?)
+    }
+
+    fn not_in_block(&self, key: &[u8], height: Sequence) -> BrowseError {
+        let did = self.version.map_or("change".to_owned(), |it| format!("write version {it} of"));
+        BrowseError::NotFound(format!("block {height} did not {did} {}", quoted(key)))
     }
 
     async fn in_history(&self, browser: &mut Browser, key: &[u8]) -> Result<Change, BrowseError> {

@@ -8,13 +8,14 @@ use crate::genesis::text::quoted;
 use crate::parse::nearest::nearest;
 use std::ffi::OsString;
 use std::path::Path;
+use std::time::Duration;
 
 const PREFIX: &str = "CONCLAVE_NODE_";
 
 /// A key of the file, the conversion of a variable to its TOML, and the assignment of its field.
 type Setting = (&'static str, fn(&str) -> String, fn(&mut NodeSettings, NodeSettings));
 
-const SETTINGS: [Setting; 17] = [
+const SETTINGS: [Setting; 19] = [
     ("replica", number, |to, from| to.config.replica = from.config.replica),
     ("genesis", quoted, |to, from| to.config.genesis = from.config.genesis),
     ("cluster", quoted, |to, from| to.config.cluster = from.config.cluster),
@@ -29,6 +30,8 @@ const SETTINGS: [Setting; 17] = [
     ("snapshot_after_mb", number, |to, from| {
         to.config.snapshot_after_mb = from.config.snapshot_after_mb;
     }),
+    ("archive", quoted, |to, from| to.archive = from.archive),
+    ("archive_minutes", number, |to, from| to.archive_interval = from.archive_interval),
     ("addresses", table, |to, from| to.config.addresses = from.config.addresses),
     ("log.format", quoted, |to, from| to.config.log_format = from.config.log_format),
     ("log.filter", quoted, |to, from| to.config.log_filter = from.config.log_filter),
@@ -78,7 +81,13 @@ impl NodeConfig {
         home: &Path,
         variable: impl Fn(&str) -> Option<OsString>,
     ) -> Result<Self, ConfigError> {
-        let settings = NodeSettings { config: self, independent: false, trie_cache_mb: 0 };
+        let settings = NodeSettings {
+            config: self,
+            independent: false,
+            trie_cache_mb: 0,
+            archive: None,
+            archive_interval: Duration::ZERO,
+        };
         Ok(settings.with_variables(home, variable)?.config)
     }
 

@@ -16,7 +16,7 @@ use std::fmt::Display;
 
 /// One decision.
 #[derive(Serialize)]
-pub(super) struct Decision {
+pub(crate) struct Decision {
     height: u64,
     time: String,
     /// The decision in words.
@@ -43,8 +43,8 @@ impl fmt::Display for Decision {
 
 /// Collects the decisions of blocks as they are executed.
 #[derive(Default)]
-pub(super) struct Decisions {
-    pub(super) list: Vec<Decision>,
+pub(crate) struct Decisions {
+    pub(crate) list: Vec<Decision>,
     /// The requests of governance in the present block that took effect.
     requests: Vec<(ClientId, Operation)>,
     /// Its changes of seals, encryption keys and limited clients, in words.
@@ -57,12 +57,12 @@ pub(super) struct Decisions {
 
 impl Decisions {
     /// Begins with a state whose proposals were decided by blocks that are not audited.
-    pub(super) fn after_those_of(registry: &Registry) -> Self {
+    pub(crate) fn after_those_of(registry: &Registry) -> Self {
         Self { passed: passed(registry).map(|it| it.0).collect(), ..Self::default() }
     }
 
     /// Notes the signers of a block before it is executed, because it may take their roles away.
-    pub(super) fn before(&mut self, block: &StoredBlock, registry: &Registry) {
+    pub(crate) fn before(&mut self, block: &StoredBlock, registry: &Registry) {
         let each = block.batch.requests.iter().zip(&block.results);
         let governed = each.clone().filter_map(|(request, result)| {
             let (operation, reply) = governance::executed(request, result)?;
@@ -84,7 +84,7 @@ impl Decisions {
     }
 
     /// Lists the decisions of the block that was just executed and found right.
-    pub(super) fn after(&mut self, block: &StoredBlock, registry: &Registry) {
+    pub(crate) fn after(&mut self, block: &StoredBlock, registry: &Registry) {
         let header = &block.header;
         match block.batch.change.as_ref().filter(|_| header.next_epoch != header.epoch) {
             Some(Change::Version(switch)) => {

@@ -11,7 +11,7 @@ use tempfile::TempDir;
 
 /// Makes the state. Its directory is deleted when the returned [`TempDir`] is dropped, so the state
 /// has to be dropped first.
-pub(super) fn create(
+pub(crate) fn create(
     genesis: &Genesis,
     resources: &SharedResources,
 ) -> Result<(TempDir, Replay<RocksStorage, Machine>), CommandError> {
@@ -24,12 +24,12 @@ pub(super) fn create(
 }
 
 /// Makes a temporary directory.
-pub(super) fn directory() -> Result<TempDir, CommandError> {
+pub(crate) fn directory() -> Result<TempDir, CommandError> {
     tempfile::Builder::new().prefix("conclave-").tempdir().map_err(refused)
 }
 
 /// Returns the error for a failure of the temporary directory's disk, which is not the ledger's.
-pub(super) fn refused(error: impl Display) -> CommandError {
+pub(crate) fn refused(error: impl Display) -> CommandError {
     let message = format!(
         "the blocks cannot be executed again: {error}; set TMPDIR to a directory with enough free space for the state"
     );

@@ -1,4 +1,4 @@
-//! A certified state from which `ledger audit` or `ledger verify` begins in place of the genesis.
+//! A certified state from which `ledger audit`, `ledger verify` or `archive replay` begins in place of the genesis.
 
 use super::{Home, scratch, unreadable};
 use crate::commands::CommandError;
@@ -7,20 +7,22 @@ use crate::machine::Machine;
 use crate::storage::{Kind, RocksStorage, SharedResources};
 use conclave_config::ExitCode;
 use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::common::message::BlockHeader;
+use conclave_consensus::common::message::{BlockHeader, LedgerTip};
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::executor::Replay;
 use conclave_consensus::execution::ledger::{CertificateCheck, Chain, header};
 use conclave_consensus::execution::own_snapshot::OwnSnapshot;
+use conclave_consensus::execution::snapshot_file::Summary;
 use conclave_consensus::execution::staging::TransferTarget;
 use conclave_crypto::Digest;
 use std::path::Path;
+use std::sync::Arc;
 use tempfile::TempDir;
 
 /// A state that the genesis proves, and a ledger with the ends of the epochs before it.
-pub(super) struct Start {
-    ledger: RocksStorage,
-    target: TransferTarget,
+pub(crate) struct Start {
+    pub(crate) ledger: RocksStorage,
+    pub(crate) target: TransferTarget,
     /// The directory of `ledger`, if that was restored from a file. It is deleted after the ledger is closed.
     _directory: Option<TempDir>,
 }
@@ -51,15 +53,24 @@ impl Start {
     }
 
     /// Checks a snapshot file with `genesis` alone, and moves the replay to it.
-    pub(super) fn of_file(
+    pub(crate) fn of_file(
         file: &Path,
         genesis: &Genesis,
         replay: &mut Replay<RocksStorage, Machine>,
     ) -> Result<Self, CommandError> {
-        let (snapshot, directory) = (SnapshotFile::open(file)?, scratch::directory()?);
+        let snapshot = SnapshotFile::open(file)?;
+        Self::of_snapshot(|draft| snapshot.restore(genesis, draft), genesis, replay)
+    }
+
+    /// Moves the replay to the snapshot that `restore` checks and unpacks.
+    pub(crate) fn of_snapshot(
+        restore: impl FnOnce(&Arc<RocksStorage>) -> Result<(Summary, LedgerTip), CommandError>,
+        genesis: &Genesis,
+        replay: &mut Replay<RocksStorage, Machine>,
+    ) -> Result<Self, CommandError> {
+        let directory = scratch::directory()?;
         let (path, cluster) = (directory.path().join("snapshot"), genesis.cluster());
         let resources = SharedResources::default();
-        let restore = |draft: &_| snapshot.restore(genesis, draft);
         let (summary, _) = RocksStorage::fill(Kind::Ledger, &path, &cluster, &resources, restore)?;
         let ledger = RocksStorage::open(Kind::Ledger, &path, &cluster, &resources)?;
         if !replay.begin_at(&summary.target, &ledger).map_err(scratch::refused)? {
@@ -69,12 +80,12 @@ impl Start {
     }
 
     /// The height of the state.
-    pub(super) fn height(&self) -> Sequence {
+    pub(crate) fn height(&self) -> Sequence {
         self.target.height()
     }
 
     /// Moves a new chain to just before the first block of an export, which lies at most one above the state.
-    pub(super) fn reach(&self, chain: &mut Chain<'_>, first: &BlockHeader) -> Result<(), String> {
+    pub(crate) fn reach(&self, chain: &mut Chain<'_>, first: &BlockHeader) -> Result<(), String> {
         if first.height > self.height() {
             chain.skip_past(&self.ledger, &self.target)
         } else {
@@ -84,7 +95,7 @@ impl Start {
 
     /// Whether the ledger's headers lead from the state down to an export's last block. A running replica may have taken
     /// a newer snapshot since the export.
-    pub(super) fn descends_from(&self, last: Sequence, hash: Digest) -> Result<bool, CommandError> {
+    pub(crate) fn descends_from(&self, last: Sequence, hash: Digest) -> Result<bool, CommandError> {
         let mut parent = self.target.header.parent;
         for height in (last.next().0..self.height().0).rev() {
             match header(&self.ledger, Sequence(height)).map_err(unreadable)? {
@@ -104,7 +115,7 @@ impl Start {
 
     /// Checks a block that the state already contains. The hashes of the blocks between them prove it, provided that
     /// the export reaches the state.
-    pub(super) fn covers(&self, header: &BlockHeader) -> Result<bool, String> {
+    pub(crate) fn covers(&self, header: &BlockHeader) -> Result<bool, String> {
         if header.height == self.height() && *header != self.target.header {
             return Err("the snapshot is of another block".to_owned());
         }

@@ -51,6 +51,9 @@ fn while_firing(alert: &str) -> (DetailedStatus, &'static str) {
         "ConclaveSnapshotLacksSpace" => {
             (saying(r#"{"snapshot_lacks_space":true}"#), "snapshot-lacks-space")
         }
+        "ConclaveArchiveStopped" => {
+            (saying(r#"{"archive":{"trouble":"it is full"}}"#), "archive-stopped")
+        }
         "ConclaveEvidence" => {
             let mut row = saying("{}");
             let subject = Subject { view: View(0), sequence: Sequence(7) };
@@ -92,6 +95,7 @@ fn the_alerts_about_a_ledger_have_their_findings_for_an_observer_too() {
         "ConclaveLedgerDiffers",
         "ConclaveLedgerDisputed",
         "ConclaveEvidence",
+        "ConclaveArchiveStopped",
         "ConclaveSnapshotLacksSpace",
     ] {
         let (observer, condition) = while_firing(alert);

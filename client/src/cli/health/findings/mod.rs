@@ -5,6 +5,7 @@
 
 #[cfg(test)]
 mod alerts_tests;
+mod archives;
 pub(crate) mod entries;
 mod ledgers;
 mod links;
@@ -138,6 +139,7 @@ pub(crate) fn examine(cluster: &Cluster<'_>) -> Diagnosis {
     findings.extend(machines::ledger_time(cluster));
     findings.extend(machines::disks(cluster));
     findings.extend(machines::snapshots(cluster));
+    findings.extend(archives::behind(cluster));
     findings.extend(machines::lost_entries(cluster));
     findings.extend(machines::socket_buffers(cluster));
     findings.extend(versions(cluster));

@@ -1,0 +1,237 @@
+//! The thread of a replica that writes its archive. It only reads the ledger, so agreement never waits for it.
+
+mod draft;
+mod segments;
+mod snapshots;
+#[cfg(test)]
+mod tests;
+mod upkeep;
+
+use crate::error::{ArchiveError, Cause};
+use crate::layout::MARKER;
+use crate::marker::Marker;
+use crate::reading::Archive;
+use crate::segment::ProvenSegment;
+use crate::store::{Access, Store};
+use conclave_config::archive::Location;
+use conclave_consensus::clients::frames::client_wire::ArchiveStatus;
+use conclave_consensus::common::membership::Genesis;
+use conclave_consensus::common::types::{Sequence, Timestamp};
+use conclave_consensus::execution::ledger::LedgerHandle;
+use conclave_consensus::execution::storage::Storage;
+use conclave_consensus::host::Clearance;
+use conclave_crypto::Digest;
+use draft::Draft;
+use parking_lot::Mutex;
+use snapshots::Snapshots;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// The time between two looks at the ledger.
+const LOOK: Duration = Duration::from_millis(500);
+
+/// The pause after a failure doubles up to this.
+const RETRY_MAX: Duration = Duration::from_secs(30);
+
+/// An idle archiver reads the marker this often, so that its status tells when the store is gone.
+const MARKER_INTERVAL: Duration = Duration::from_secs(60);
+
+/// When an archiver writes.
+#[derive(Clone, Copy, Debug)]
+pub struct Schedule {
+    /// The longest that a stable block waits for its segment.
+    pub interval: Duration,
+    /// A snapshot is due when the segments since the last one outweigh both that snapshot and this.
+    pub snapshot_after_bytes: u64,
+}
+
+/// What an archiver publishes of itself.
+pub type SharedStatus = Arc<Mutex<ArchiveStatus>>;
+
+/// Writes a ledger's stable blocks and some of its states to an archive, and clears for pruning what it has read back.
+pub struct Archiver<S> {
+    location: Location,
+    access: Access,
+    replica: Replica<S>,
+    /// `None` until the archive was opened.
+    writer: Option<Writer<S>>,
+    has_failed: bool,
+}
+
+/// The parts of a replica that its archive needs.
+struct Replica<S> {
+    genesis: Arc<Genesis>,
+    ledger: LedgerHandle<S>,
+    schedule: Schedule,
+    clearance: Arc<Clearance>,
+    status: SharedStatus,
+}
+
+/// The progress in one archive. Its parts are in the modules beside this one.
+struct Writer<S> {
+    replica: Replica<S>,
+    archive: Archive,
+    marker_read: Instant,
+    /// The lowest block that the archive is not known to have.
+    next: Sequence,
+    /// The hash and the time of the block below it, if they are known.
+    parent: Option<(Digest, Timestamp)>,
+    draft: Option<Draft>,
+    /// The segment at `next`, if it is there already and the ledger has not reached its end.
+    ahead: Option<ProvenSegment>,
+    /// When the next stable checkpoint has to close a segment; `None` while the last segment ends at the newest one.
+    due: Option<Instant>,
+    snapshots: Snapshots,
+    /// Since the start, the segments below this height were found to exist.
+    surveyed: Sequence,
+    /// No segment can be cleared for pruning until the floor is to pass this block.
+    uncleared: Sequence,
+}
+
+impl<S: Storage> Archiver<S> {
+    /// An archiver that has touched nothing yet.
+    #[must_use]
+    pub fn new(
+        (location, access): (Location, Access),
+        genesis: Arc<Genesis>,
+        ledger: LedgerHandle<S>,
+        schedule: Schedule,
+        (clearance, status): (Arc<Clearance>, SharedStatus),
+    ) -> Self {
+        status.lock().interval_ms =
+            u64::try_from(schedule.interval.as_millis()).unwrap_or(u64::MAX);
+        let replica = Replica { genesis, ledger, schedule, clearance, status };
+        Self { location, access, replica, writer: None, has_failed: false }
+    }
+
+    /// Runs until the stop of its [`Access`] is set. It tries again after every failure.
+    pub fn run(mut self) {
+        let mut pause = Duration::ZERO;
+        while self.access.stop.sleep(pause) {
+            pause = match self.step() {
+                Ok(true) => Duration::ZERO,
+                Ok(false) => LOOK,
+                Err(_) => (2 * pause).clamp(LOOK, RETRY_MAX),
+            };
+        }
+    }
+
+    /// Does a bounded piece of each job, apart from a snapshot. Returns whether more is waiting.
+    fn step(&mut self) -> Result<bool, ArchiveError> {
+        let done = self.work();
+        if let Some(writer) = &self.writer {
+            writer.publish();
+        }
+        self.has_failed = done.is_err();
+        let trouble = done.as_ref().err();
+        if trouble.is_none_or(|it| it.cause() != Cause::Stopped) {
+            self.report(trouble);
+        }
+        done
+    }
+
+    fn work(&mut self) -> Result<bool, ArchiveError> {
+        match &mut self.writer {
+            // The credentials or the mount may have changed.
+            Some(writer) if self.has_failed => {
+                writer.archive.store = Store::open(&self.location, &self.access)?;
+                if writer.check_marker().is_err() {
+                    *writer = Writer::open(&self.replica, writer.archive.store.clone())?;
+                }
+            }
+            Some(_) => {}
+            None => {
+                self.writer =
+                    Some(Writer::open(&self.replica, Store::open(&self.location, &self.access)?)?)
+            }
+        }
+        self.writer.as_mut().map_or(Ok(false), Writer::work)
+    }
+
+    fn report(&self, trouble: Option<&ArchiveError>) {
+        let (archive, mut status) = (&self.location, self.replica.status.lock());
+        let words = trouble.map(ToString::to_string);
+        match trouble {
+            _ if status.trouble == words => return,
+            Some(error) => {
+                tracing::error!(%archive, cause = error.cause().name(), "archiving and pruning wait: {error}")
+            }
+            None => tracing::info!(%archive, "archiving goes on"),
+        }
+        (status.trouble, status.cause) = (words, trouble.map(|it| it.cause().name().to_owned()));
+    }
+}
+
+impl<S> Clone for Replica<S> {
+    fn clone(&self) -> Self {
+        let Self { genesis, ledger, schedule, clearance, status } = self;
+        Self {
+            genesis: genesis.clone(),
+            ledger: ledger.clone(),
+            schedule: *schedule,
+            clearance: clearance.clone(),
+            status: status.clone(),
+        }
+    }
+}
+
+impl<S: Storage> Writer<S> {
+    /// Begins at the last segment that the ledger has reached, which it has to compare first.
+    fn open(replica: &Replica<S>, store: Store) -> Result<Self, ArchiveError> {
+        let archive = Archive::open(store, &replica.genesis)?;
+        let stable = replica.ledger.stable(replica.ledger.height()?)?;
+        let reached = stable.map_or(Sequence(1 << 62), |it| it.checkpoint.height);
+        let next = archive.segment_below(reached)?.unwrap_or(archive.first_block());
+        tracing::info!(height = next.0, "opened the archive");
+        Ok(Self {
+            replica: replica.clone(),
+            marker_read: Instant::now(),
+            next,
+            parent: None,
+            draft: None,
+            ahead: None,
+            due: Some(Instant::now()),
+            snapshots: Snapshots::of(&archive, next, replica.schedule)?,
+            surveyed: archive.first_block(),
+            uncleared: Sequence(0),
+            archive,
+        })
+    }
+
+    fn work(&mut self) -> Result<bool, ArchiveError> {
+        if self.marker_read.elapsed() >= MARKER_INTERVAL {
+            self.check_marker()?;
+        }
+        let is_behind = match self.write_segment() {
+            Err(error) if error.cause() == Cause::Gap => {
+                return self.save_snapshot_at_gap().and(Err(error));
+            }
+            written => written?,
+        };
+        // Pruning frees the disk, so a store that is too full for a snapshot must not hold it up.
+        let kept_up = self.clear_for_pruning().and_then(|()| self.survey());
+        self.save_snapshot_if_due(is_behind)?;
+        kept_up.map(|()| is_behind)
+    }
+
+    /// Comes before every upload, since a folder is made again where its disk was.
+    fn check_marker(&mut self) -> Result<(), ArchiveError> {
+        if Marker::read(&self.archive.store, &self.archive.members().cluster())?
+            != self.archive.marker
+        {
+            return Err(Cause::NoMarker.because(format!("{MARKER} was replaced")));
+        }
+        self.marker_read = Instant::now();
+        Ok(())
+    }
+
+    fn publish(&self) {
+        let ledger = &self.replica.ledger;
+        let is_behind = ledger.height().is_ok_and(|it| it >= self.next);
+        let oldest = ledger.header(self.next).ok().flatten().map(|it| it.timestamp);
+        let mut status = self.replica.status.lock();
+        status.height = Some(self.next.minus(1));
+        status.behind_since = oldest.or(self.parent.map(|(_, time)| time)).filter(|_| is_behind);
+        status.snapshot = self.snapshots.newest.map(|it| it.height);
+    }
+}

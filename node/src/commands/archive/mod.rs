@@ -1,0 +1,127 @@
+//! `conclave-node archive`: begins a replica's archive, checks any archive, and executes its blocks again.
+
+mod init;
+mod replay;
+mod verify;
+
+use super::CommandError;
+use super::ledger::{Output, print};
+use super::snapshot_input::progress_bar;
+use conclave_archive::{Access, Archive, ArchiveError, Store};
+use conclave_config::archive::{CREDENTIALS_FILE_NAME, Location};
+use conclave_config::home::node_config::NodeConfig;
+use conclave_config::home::node_config::NodeSettings;
+use conclave_config::{ExitCode, genesis};
+use conclave_consensus::common::membership::Genesis;
+use indicatif::ProgressBar;
+use std::path::{Path, PathBuf};
+
+/// Begins, checks and replays archives.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct ArchiveArgs {
+    #[command(subcommand)]
+    command: ArchiveCommand,
+    /// How the result is printed.
+    #[arg(
+        short = 'w',
+        long = "write-out",
+        value_name = "FORMAT",
+        value_enum,
+        default_value_t,
+        global = true,
+        help_heading = "Global options"
+    )]
+    output: Output,
+}
+
+#[derive(Clone, Debug, clap::Subcommand)]
+enum ArchiveCommand {
+    /// Begin the archive that a replica's node.toml names.
+    Init(init::Init),
+    /// Check an archive against the genesis, without executing its blocks.
+    Verify(verify::Verify),
+    /// Execute an archive's blocks again, list their decisions, and save the state that they lead to.
+    Replay(replay::Replay),
+}
+
+/// The archive that a command reads.
+#[derive(Clone, Debug, clap::Args)]
+struct Source {
+    /// A folder, or s3://BUCKET/PREFIX [default: the archive of --home].
+    #[arg(value_name = "URL", required_unless_present = "home")]
+    archive: Option<String>,
+    /// The genesis file, from somebody you trust [default: that of --home].
+    #[arg(long, value_name = "FILE", required_unless_present = "home")]
+    genesis: Option<PathBuf>,
+    /// A replica's home, for its archive, its genesis and its credentials.
+    #[arg(long, value_name = "DIR", env = "CONCLAVE_HOME")]
+    home: Option<PathBuf>,
+}
+
+/// An open archive.
+struct Opened {
+    archive: Archive,
+    genesis: Genesis,
+    place: Place,
+}
+
+/// The location of an archive, which begins each sentence about it.
+struct Place(Location);
+
+pub(crate) fn run(args: ArchiveArgs) -> Result<(), CommandError> {
+    let facts = match args.command {
+        ArchiveCommand::Init(init) => init.run()?,
+        ArchiveCommand::Verify(verify) => verify.run()?,
+        ArchiveCommand::Replay(replay) => return replay.run(args.output),
+    };
+    Ok(print(&mut std::io::stdout(), args.output, facts)?)
+}
+
+impl Source {
+    fn open(&self) -> Result<Opened, CommandError> {
+        let home = || self.home.as_deref().expect("it is required without the other arguments");
+        let genesis = match &self.genesis {
+            Some(file) => genesis::load(file)?,
+            None => genesis::load(NodeConfig::load(home())?.genesis)?,
+        };
+        let invalid = |why| {
+            CommandError::new(
+                ExitCode::InvalidInput,
+                format!("the archive's URL is not valid: {why}"),
+            )
+        };
+        let place = match &self.archive {
+            Some(url) => Place(url.parse().map_err(invalid)?),
+            None => Place::of_home(home())?,
+        };
+        let archive = Archive::open(place.store(self.home.as_deref())?, &genesis)
+            .map_err(|it| place.fault(it))?;
+        Ok(Opened { archive, genesis, place })
+    }
+}
+
+impl Place {
+    fn of_home(home: &Path) -> Result<Self, CommandError> {
+        // Unlike the settings, this fails if there is no home.
+        NodeConfig::load(home)?;
+        NodeSettings::of_home(home)?.archive.map(Self).ok_or_else(|| {
+            let file = home.join(conclave_config::home::node_config::FILE_NAME);
+            let message = format!("{} names no archive; add a line such as archive = \"s3://BUCKET/PREFIX\" above its first table", file.display());
+            CommandError::new(ExitCode::InvalidInput, message)
+        })
+    }
+
+    fn store(&self, home: Option<&Path>) -> Result<Store, CommandError> {
+        let mut access = Access::default();
+        access.credentials = home.map(|it| it.join(CREDENTIALS_FILE_NAME));
+        Store::open(&self.0, &access).map_err(|it| self.fault(it))
+    }
+
+    fn fault(&self, error: ArchiveError) -> CommandError {
+        CommandError::new(error.exit_code(), format!("{}: {error}", self.0))
+    }
+}
+
+fn bar() -> ProgressBar {
+    progress_bar("{bar:40.cyan} {percent:>3} %  {elapsed} gone, {eta} to go", 1)
+}

@@ -1,0 +1,129 @@
+//! `archive verify`: checks an archive with the genesis, and with what its user knows from elsewhere.
+
+use super::{Opened, Source, bar};
+use crate::commands::{CommandError, open_input, unwritable};
+use conclave_archive::Bookmark;
+use conclave_config::files::write_whole;
+use conclave_config::program::command_line::on_disk;
+use conclave_config::{ExitCode, date, text};
+use conclave_consensus::clients::receipt::{Demand, RECEIPT_BYTES_MAX};
+use conclave_consensus::common::membership::Genesis;
+use conclave_consensus::common::message::BlockHeader;
+use conclave_verdict::{Verified, fault_of_age, require_proofs, text_of};
+use serde_json::{Value, json};
+use std::io::{self, ErrorKind, Read as _};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
+
+/// A bookmark grows by 200 bytes for each 65,536 blocks.
+const BOOKMARK_BYTES_MAX: usize = 256 << 20;
+
+#[derive(Clone, Debug, clap::Args)]
+pub(super) struct Verify {
+    #[command(flatten)]
+    source: Source,
+    /// Read only what is new since the check that wrote this file, and then update the file.
+    #[arg(long, value_name = "FILE", value_parser = on_disk())]
+    bookmark: Option<PathBuf>,
+    /// Demand the block of this receipt, which you trust.
+    #[arg(long, value_name = "RECEIPT")]
+    pin: Vec<PathBuf>,
+    /// Demand a last block that is no older than this, by this machine's clock: 30m, 2h, 7d.
+    #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
+    max_age: Option<Duration>,
+}
+
+impl Verify {
+    pub(super) fn run(self) -> Result<Vec<(&'static str, Value)>, CommandError> {
+        let bookmark = self.bookmark.as_deref().map_or(Ok(None), read_bookmark)?;
+        let Opened { mut archive, genesis, place } = self.source.open()?;
+        let pins =
+            self.pin.iter().map(|it| read_pin(it, &genesis)).collect::<Result<Vec<_>, _>>()?;
+        let bar = bar();
+        let progress = |done, all| {
+            bar.set_length(all);
+            bar.set_position(done);
+        };
+        let verified =
+            conclave_archive::verify(&mut archive, &genesis, bookmark.as_ref(), &pins, &progress);
+        let verified = verified.map_err(|it| place.fault(it))?;
+        if let Some(path) = &self.bookmark {
+            let text = json!(verified.bookmark).to_string() + "\n";
+            write_whole(path, text.as_bytes()).map_err(|error| unwritable(path, &error))?;
+        }
+        let (now, window) = (
+            UNIX_EPOCH.elapsed().unwrap_or_default(),
+            Duration::from_millis(genesis.limits.clock_window_ms),
+        );
+        if let Some(why) =
+            self.max_age.and_then(|age_max| fault_of_age(verified.timestamp, now, age_max, window))
+        {
+            return Err(CommandError::new(
+                ExitCode::Error,
+                format!("the end of {} {why}", place.0),
+            ));
+        }
+        let is_certified = genesis.faults().replicas_may_lie();
+        let proof = if is_certified {
+            "a quorum has signed every block and snapshot"
+        } else {
+            "none; this cluster signs nothing, so the archive is only consistent with itself"
+        };
+        Ok(vec![
+            ("cluster", json!(genesis.cluster())),
+            ("first_block", json!(archive.first_block())),
+            ("height", json!(verified.height)),
+            ("time", json!(date(verified.timestamp))),
+            ("hash", json!(verified.hash)),
+            ("snapshot_height", json!(verified.snapshot)),
+            ("segment_bytes", json!(verified.segment_bytes)),
+            ("blocks_checked", json!(verified.blocks_checked)),
+            ("snapshots_checked", json!(verified.snapshots_checked)),
+            ("certified", json!(is_certified)),
+            ("proof", json!(proof)),
+        ])
+    }
+}
+
+/// `None` before the first check.
+fn read_bookmark(path: &Path) -> Result<Option<Bookmark>, CommandError> {
+    let bytes = match read(path, BOOKMARK_BYTES_MAX) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        read => read.map_err(|error| unreadable(path, &error))?,
+    };
+    let bookmark = text::decode(&bytes).ok().and_then(|it| serde_json::from_str(&it).ok());
+    bookmark.map(Some).ok_or_else(|| {
+        let message = format!(
+            "{} is not a bookmark; name a new file, which the check then writes",
+            path.display()
+        );
+        CommandError::new(ExitCode::InvalidInput, message)
+    })
+}
+
+/// The header of a receipt's block.
+fn read_pin(path: &Path, genesis: &Genesis) -> Result<BlockHeader, CommandError> {
+    require_proofs(genesis, "receipts")
+        .map_err(|why| CommandError::new(ExitCode::InvalidInput, why))?;
+    let bytes = read(path, RECEIPT_BYTES_MAX).map_err(|error| unreadable(path, &error))?;
+    let verified = text_of(&bytes).and_then(|text| {
+        Verified::of(&text, genesis, &[], &Demand::default()).map_err(|it| it.to_string())
+    });
+    let refused = |why| {
+        CommandError::new(
+            ExitCode::InvalidInput,
+            format!("{} proves nothing: {why}", path.display()),
+        )
+    };
+    Ok(verified.map_err(refused)?.file.header().clone())
+}
+
+/// Reads one byte more than is allowed, so that the parser refuses a longer file.
+fn read(path: &Path, bytes_max: usize) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    open_input(path)?.take(bytes_max as u64 + 1).read_to_end(&mut bytes).map(|_| bytes)
+}
+
+fn unreadable(path: &Path, error: &io::Error) -> CommandError {
+    CommandError::new(ExitCode::Io, format!("cannot read {}: {error}", path.display()))
+}

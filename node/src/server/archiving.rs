@@ -1,0 +1,43 @@
+//! Starts the thread that writes a replica's archive.
+
+use super::Node;
+use super::thread::Thread;
+use crate::runtime::Failure;
+use crate::storage::{Kind, RocksStorage};
+use conclave_archive::{Access, Archiver, Schedule};
+use conclave_config::archive::{CREDENTIALS_FILE_NAME, Location};
+use conclave_config::home::node_config::NodeSettings;
+use conclave_consensus::execution::ledger::LedgerHandle;
+use conclave_consensus::host::Clearance;
+use std::sync::Arc;
+
+/// The archive of a node, through all its runs.
+pub(super) struct Archiving {
+    location: Location,
+    schedule: Schedule,
+    pub(super) clearance: Arc<Clearance>,
+}
+
+impl Archiving {
+    pub(super) fn of(settings: &NodeSettings) -> Option<Self> {
+        let snapshot_after_bytes = settings.config.snapshot_after_mb << 20;
+        let schedule = Schedule { interval: settings.archive_interval, snapshot_after_bytes };
+        Some(Self { location: settings.archive.clone()?, schedule, clearance: Arc::default() })
+    }
+}
+
+/// `None` if the node has no archive.
+pub(super) fn start(
+    node: &Node,
+    ledger: LedgerHandle<RocksStorage>,
+    failure: &Arc<Failure>,
+) -> std::io::Result<Option<Thread<()>>> {
+    let Some(Archiving { location, schedule, clearance }) = &node.archive else { return Ok(None) };
+    let mut access = Access::default();
+    access.credentials = Some(node.home.join(CREDENTIALS_FILE_NAME));
+    access.spared = Vec::from([Kind::Ledger, Kind::Journal].map(|it| it.directory(&node.data)));
+    let (stop, shared) = (access.stop.clone(), (clearance.clone(), node.metrics.archive.watch()));
+    let archiver =
+        Archiver::new((location.clone(), access), node.genesis.clone(), ledger, *schedule, shared);
+    Thread::spawn("archive", failure, move || stop.set(), move || archiver.run()).map(Some)
+}
