@@ -17,6 +17,7 @@
 pub mod audit;
 pub mod binaries;
 pub mod browser;
+pub mod bucket;
 pub mod cluster;
 pub mod command;
 pub mod crowd;

@@ -2,6 +2,7 @@
 //! program. The sieges, which take longer, are another program.
 
 mod answers;
+mod archive;
 mod authority;
 mod bad_input;
 mod broken_clusters;

@@ -17,7 +17,9 @@ fn samples(text: &str) -> BTreeSet<&str> {
 
 #[test]
 fn alerts_and_dashboard_use_only_metrics_that_replicas_export() {
-    let mut cluster = Cluster::start();
+    let mut cluster = Cluster::generate(&Setup::default());
+    crate::archive::name_archive(&cluster, 0, "archive");
+    cluster.start_all();
     cluster.wait_ready();
     cluster.conclave(0, &["put", "greeting", "hello"]).succeeds();
     let asked = [include_str!("../../ops/alerts.yml"), include_str!("../../ops/dashboard.json")];

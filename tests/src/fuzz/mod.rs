@@ -15,6 +15,7 @@ mod corpus;
 mod mutate;
 mod proofs;
 mod seals;
+mod segments;
 mod snapshots;
 mod targets;
 mod tendermint;

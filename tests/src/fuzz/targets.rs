@@ -2,7 +2,7 @@
 
 use super::applications;
 use super::corpus::{Maker, NOW, genesis, key};
-use super::{Verdict, snapshots};
+use super::{Verdict, segments, snapshots};
 use conclave_config::Protocol;
 use conclave_config::genesis::text::render;
 use conclave_config::home::client_config::ClientConfig;
@@ -118,6 +118,8 @@ pub fn targets() -> Vec<Target> {
         evidence(&maker),
         transfer(),
         snapshot(),
+        segments::objects(),
+        segments::contents(),
         framing(),
         hello(&maker),
         etcd_protobuf(),

@@ -29,12 +29,13 @@ pub(super) fn prepare(world: &World) {
     });
 }
 
-pub(super) fn all(world: &World) -> [(&'static str, Verdict); 6] {
+pub(super) fn all(world: &World) -> [(&'static str, Verdict); 7] {
     [
         ("seals", markers(world)),
         ("logs", panics(world)),
         ("receipts", receipts(world)),
         ("audit", audit(world)),
+        ("archive", archive(world)),
         // `doctor` rightly reports the changes of the leader for a minute after the steps have caused them.
         ("doctor", doctor(world, wait::DEADLINE)),
         ("waits", world.timeline.check()),
@@ -93,6 +94,25 @@ pub(super) fn audit(world: &World) -> Verdict {
         ));
     }
     Ok(format!("passed for the blocks {}", ranges.join(", ")))
+}
+
+/// The archive of the member that prunes has every block, and they lead from the genesis to the keys of its replica.
+fn archive(world: &World) -> Verdict {
+    let Member { server, node, .. } =
+        world.members.iter().find(|it| it.role == Role::Pruning).ok_or("no member prunes")?;
+    let height = node.status_number("height")?;
+    wait::within(world.ledger_deadline(), || {
+        let archive = node.status()?["archive"].take();
+        require(archive["height"].as_u64() >= Some(height), || {
+            format!("the archive lacks block {height}: {archive}")
+        })
+    })?;
+    let script = "conclave-node archive verify archive --genesis exchange/genesis.toml >&2
+        conclave-node archive replay archive --genesis exchange/genesis.toml --from-genesis --out replayed -w json
+        conclave-node snapshot export replayed --genesis exchange/genesis.toml --out replayed-state >&2
+        cmp state replayed-state >&2";
+    let replayed = run_at_length(world, server, script)?.json();
+    Ok(format!("its {} blocks give the state of the replicas", replayed["executed_blocks"]))
 }
 
 /// `doctor` tells each founder within `limit` that nothing is wrong.

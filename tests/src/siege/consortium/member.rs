@@ -56,7 +56,14 @@ impl Member {
         set(&format!("client_listen_address = \"{clients}\""));
         match self.role {
             Role::Independent => self.hand_out_own_replicas(),
-            Role::Pruning => drop(["keep_hours = 0.002", "snapshot_after_mb = 0"].map(set)),
+            Role::Pruning => {
+                let archive = ["archive = \"../archive\"", "archive_minutes = 0.05"];
+                archive
+                    .into_iter()
+                    .chain(["keep_hours = 0.002", "snapshot_after_mb = 0"])
+                    .for_each(|line| drop(set(line)));
+                self.server.run("conclave-node archive init --home replica");
+            }
             Role::Plain | Role::SlowLink => {}
         }
     }
