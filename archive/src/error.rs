@@ -1,6 +1,7 @@
 //! Why an archive cannot be written or read.
 
 use conclave_config::ExitCode;
+use conclave_config::archive::Location;
 use conclave_consensus::execution::snapshot_file::SnapshotError;
 use conclave_consensus::execution::storage::StorageError;
 use std::fmt::Display;
@@ -11,6 +12,8 @@ use std::fmt::Display;
 pub struct ArchiveError {
     cause: Cause,
     message: String,
+    /// Which endpoint and whose keys were used. Only the operator is told, since a status goes to every client.
+    settings: Option<String>,
 }
 
 /// The kind of a failure.
@@ -64,7 +67,7 @@ impl Cause {
     }
 
     pub(crate) fn because(self, message: impl Into<String>) -> ArchiveError {
-        ArchiveError { cause: self, message: message.into() }
+        ArchiveError { cause: self, message: message.into(), settings: None }
     }
 }
 
@@ -73,6 +76,17 @@ impl ArchiveError {
     #[must_use]
     pub fn cause(&self) -> Cause {
         self.cause
+    }
+
+    /// The whole sentence for the operator of the archive at this place.
+    #[must_use]
+    pub fn at(&self, location: &Location) -> String {
+        let settings = self.settings.as_ref().map(|it| format!(" ({it})"));
+        format!("{location}: {}{}", self.message, settings.unwrap_or_default())
+    }
+
+    pub(crate) fn with_settings(self, settings: Option<String>) -> Self {
+        Self { settings, ..self }
     }
 
     /// The exit code of a command that ends with it.

@@ -17,7 +17,7 @@ mod verify;
 
 pub use archiver::{Archiver, Schedule, SharedStatus};
 pub use error::{ArchiveError, Cause};
-pub use marker::init;
+pub use marker::{init, resume};
 pub use reading::{Archive, Listed};
 pub use segment::{ProvenSegment, Segment};
 pub use store::{Access, Stop, Store};

@@ -1,7 +1,8 @@
 //! The marker, without which a place is no archive. So a folder whose disk is not mounted never becomes a second one.
 
 use crate::error::{ArchiveError, Cause};
-use crate::layout::{BLOCKS, FORMAT, MARKER};
+use crate::layout::{self, BLOCKS, FORMAT, MARKER, SEGMENT_ENDING, height_in};
+use crate::segment::{HEAD_BYTES, Head};
 use crate::store::Store;
 use conclave_consensus::common::types::Sequence;
 use conclave_crypto::Digest;
@@ -27,7 +28,7 @@ impl Marker {
     pub(crate) fn read(store: &Store, cluster: &Digest) -> Result<Self, ArchiveError> {
         let bytes = store.get(MARKER, BYTES_MAX)?.ok_or_else(|| {
             Cause::NoMarker.because(format!(
-                "{MARKER} is missing; check the archive's place and that its disk is mounted, or begin one with `conclave-node archive init`"
+                "{MARKER} is missing; check the archive's name, and for a folder that its disk is mounted; only a new archive needs `conclave-node archive init`"
             ))
         })?;
         let malformed = |_| ArchiveError::damaged(MARKER, "it is malformed");
@@ -51,9 +52,54 @@ impl Marker {
         }
         Ok(marker)
     }
+
+    fn read_if_present(store: &Store, cluster: &Digest) -> Result<Option<Self>, ArchiveError> {
+        match Self::read(store, cluster) {
+            Err(error) if error.cause() == Cause::NoMarker => Ok(None),
+            read => read.map(Some),
+        }
+    }
+
+    /// Keeps a marker that is there, and returns the first block of the one that counts.
+    fn write(
+        store: &Store,
+        cluster: Digest,
+        first_block: Sequence,
+    ) -> Result<Sequence, ArchiveError> {
+        let marker =
+            Self { format: FORMAT, cluster, first_block, id: Digest::from_bytes(rand::random()) };
+        let text =
+            serde_json::to_string_pretty(&marker).expect("it has only numbers and strings") + "\n";
+        store.create(MARKER, text.into_bytes())?;
+        Ok(Self::read(store, &cluster)?.first_block)
+    }
 }
 
-/// Begins an archive with this block, and returns its first block. An archive that has blocks already stays as it is.
+/// The first block that this store has of the cluster; `None` if it has none. If only the marker is lost, this writes it again.
+///
+/// # Errors
+/// If the place has another archive.
+pub fn resume(store: &Store, cluster: Digest) -> Result<Option<Sequence>, ArchiveError> {
+    let marker = Marker::read_if_present(store, &cluster)?;
+    let folders = store.folders(BLOCKS)?;
+    let Some(lowest) = folders.iter().filter_map(|it| height_in(it, "")).min() else {
+        return Ok(None);
+    };
+    if let Some(marker) = marker {
+        return Ok(Some(marker.first_block));
+    }
+    let listed = store.list(&layout::folder(lowest), "0")?;
+    let Some(first) = listed.iter().filter_map(|(name, _)| height_in(name, SEGMENT_ENDING)).min()
+    else {
+        return Ok(None);
+    };
+    let start = store.get_start(&layout::segment(first), HEAD_BYTES as u64)?;
+    Head::decode(&start.unwrap_or_default(), &cluster, first)?;
+    Marker::write(store, cluster, first).map(Some)
+}
+
+/// Begins an archive with this block, where [`resume`] has found none. Returns its first block, which is another if a second
+/// writer was quicker.
 ///
 /// # Errors
 /// If the place has another archive, or its store would let two writers overwrite each other.
@@ -62,32 +108,13 @@ pub fn init(
     cluster: Digest,
     first_block: Sequence,
 ) -> Result<Sequence, ArchiveError> {
-    let has_blocks = !store.folders(BLOCKS)?.is_empty();
-    let present = match Marker::read(store, &cluster) {
-        Err(error) if error.cause() == Cause::NoMarker => None,
-        read => Some(read?),
-    };
+    let present = Marker::read_if_present(store, &cluster)?;
     check_creation(store)?;
-    match present {
-        Some(marker) if has_blocks || marker.first_block == first_block => {
-            return Ok(marker.first_block);
-        }
-        // The replica may have pruned that block before it got its `archive` setting.
-        Some(_) => store.delete(MARKER)?,
-        None if has_blocks => {
-            let why = format!(
-                "there are blocks but no {MARKER}; restore that file, or choose an empty place"
-            );
-            return Err(Cause::Damaged.because(why));
-        }
-        None => {}
+    // The replica may have pruned that block before it got its `archive` setting.
+    if present.is_some_and(|it| it.first_block != first_block) {
+        store.delete(MARKER)?;
     }
-    let marker =
-        Marker { format: FORMAT, cluster, first_block, id: Digest::from_bytes(rand::random()) };
-    let text =
-        serde_json::to_string_pretty(&marker).expect("it has only numbers and strings") + "\n";
-    store.create(MARKER, text.into_bytes())?;
-    Ok(Marker::read(store, &cluster)?.first_block)
+    Marker::write(store, cluster, first_block)
 }
 
 /// Some stores ignore the condition of a write.

@@ -13,6 +13,7 @@ use conclave_consensus::common::message::{Change, EpochEnd};
 use conclave_consensus::common::types::{Epoch, Sequence};
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::common::wire::{self, FRAME_BYTES_MAX};
+use serde::{Deserialize, Serialize};
 use std::io::BufRead;
 
 /// An archive of one cluster.
@@ -25,7 +26,7 @@ pub struct Archive {
 }
 
 /// A segment or a snapshot, as a listing shows it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Listed {
     /// The height of a segment's first block, or of a snapshot's state.
@@ -52,6 +53,11 @@ impl Archive {
     #[must_use]
     pub fn first_block(&self) -> Sequence {
         self.marker.first_block
+    }
+
+    /// Whether its blocks continue the genesis, or the snapshot at this height.
+    pub(crate) fn gives_state(&self, snapshot: Option<Sequence>) -> bool {
+        snapshot.unwrap_or_default().next() >= self.first_block()
     }
 
     /// The changes of members that it proves.

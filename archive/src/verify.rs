@@ -8,7 +8,7 @@ use crate::layout::{self, MARKER, folder_start};
 use crate::reading::{Archive, Listed};
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::message::BlockHeader;
-use conclave_consensus::common::types::{Sequence, Timestamp};
+use conclave_consensus::common::types::{Epoch, Sequence, Timestamp};
 use conclave_consensus::execution::snapshot_file;
 use conclave_crypto::digest::{Digest, Hasher};
 use serde::{Deserialize, Serialize};
@@ -20,8 +20,10 @@ use std::io::{self, BufRead, BufReader, Read};
 pub struct Bookmark {
     cluster: Digest,
     first_block: Sequence,
-    /// The height of the newest snapshot.
-    snapshot: Option<Sequence>,
+    /// The epoch up to which the ends were there.
+    epoch: Epoch,
+    /// The newest snapshot that was compared with its block.
+    snapshot: Option<Listed>,
     folders: Vec<Folder>,
 }
 
@@ -72,7 +74,7 @@ pub fn verify(
 ) -> Result<Verified, ArchiveError> {
     let (cluster, first_block) = (genesis.cluster(), archive.first_block());
     if let Some(known) = bookmark {
-        known.check_start(cluster, first_block)?;
+        known.check_start(archive)?;
     }
     let (snapshots, claimed) =
         (archive.snapshots()?, archive.claimed_height()?.unwrap_or_default());
@@ -99,16 +101,18 @@ pub fn verify(
     pins.iter().try_for_each(|pin| archive.check_header(pin, "the pin"))?;
     let (checked, snapshot) =
         (bookmark.and_then(|it| it.snapshot), snapshots.last().map(|it| it.height));
-    if let Some(height) = checked.filter(|_| snapshot < checked) {
-        return Err(ArchiveError::missing(&layout::snapshot(height)));
+    if let Some(lost) = checked.filter(|it| snapshot < Some(it.height)) {
+        return Err(ArchiveError::missing(&layout::snapshot(lost.height)));
     }
-    if snapshot.is_none() && first_block > Sequence(1) {
+    if !archive.gives_state(snapshot) {
         let why = format!(
-            "the archive begins with block {first_block} and has no snapshot, so it gives no state"
+            "the archive begins with block {first_block} and has no snapshot from there on, so it gives no state"
         );
         return Err(Cause::Damaged.because(why));
     }
-    let new = Vec::from_iter(snapshots.into_iter().filter(|it| Some(it.height) > checked));
+    let is_new =
+        |it: &&Listed| checked.is_none_or(|known| it.height >= known.height && **it != known);
+    let new = Vec::from_iter(snapshots.iter().filter(is_new).copied());
     for listed in &new {
         let header = check_snapshot(archive, genesis, *listed, progress)?;
         if (first_block..=last.height).contains(&header.height) {
@@ -123,13 +127,20 @@ pub fn verify(
         blocks_checked: blocks,
         snapshots_checked: new.len() as u64,
         segment_bytes: bytes,
-        bookmark: Bookmark { cluster, first_block, snapshot, folders },
+        bookmark: Bookmark {
+            cluster,
+            first_block,
+            epoch: archive.members().newest(),
+            snapshot: snapshots.into_iter().rfind(|it| it.height <= last.height),
+            folders,
+        },
     })
 }
 
 impl Bookmark {
-    fn check_start(&self, cluster: Digest, first_block: Sequence) -> Result<(), ArchiveError> {
-        if self.cluster != cluster {
+    fn check_start(&self, archive: &Archive) -> Result<(), ArchiveError> {
+        let (members, first_block) = (archive.members(), archive.first_block());
+        if self.cluster != members.cluster() {
             return Err(
                 Cause::Foreign.because(format!("the bookmark belongs to cluster {}", self.cluster))
             );
@@ -140,6 +151,9 @@ impl Bookmark {
                 self.first_block
             );
             return Err(Cause::Damaged.because(why));
+        }
+        if members.newest() < self.epoch {
+            return Err(ArchiveError::missing(&layout::epoch_end(members.newest())));
         }
         Ok(())
     }

@@ -95,13 +95,16 @@ fn a_failing_store_holds_up_neither_agreement_nor_a_stop_and_nothing_is_pruned()
         .exits(2)
         .says(&["cannot read archive.json"]);
     assert_eq!(node.status_number("floor"), Ok(1));
+    let late = "CONCLAVE_NODE_ARCHIVE=late conclave-node archive init --home net/node2";
+    sh(&cluster, late).exits(4).says(&["has pruned them", "mounted"]);
+    sh(&cluster, &format!("{late} --without-old-blocks")).succeeds();
 
     bucket.restart();
     let height = cluster.height();
     wait_archived(node, height);
     let load = Workload::start(cluster.client_home(1), "after", 2);
     wait_for_floor_above(node, height);
-    load.finish();
+    assert!(load.finish().failed.is_empty());
     assert_eq!(
         run(&cluster, "conclave-node archive verify --home net/node0 -w json").succeeds().json()["first_block"],
         1
@@ -234,6 +237,11 @@ fn a_pin_finds_that_an_archive_has_lost_its_end() {
     };
     verify("net/node0/archive --pin early --pin late").succeeds();
     verify("old --pin early").succeeds();
+    let replay = |line: &str| {
+        sh(&cluster, &format!("conclave-node archive replay {line} --genesis net/genesis.toml"))
+    };
+    replay("net/node0/archive --out audited").succeeds();
+    replay("old --from audited").exits(1).says(&["the archive ends with block"]);
     verify("old --pin late").exits(1).says(&["the archive ends with block", "of the pin"]);
 }
 

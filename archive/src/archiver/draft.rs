@@ -69,7 +69,7 @@ impl Draft {
             let height = self.next();
             // A block below a gap is not linked to the checkpoint.
             let block = ledger.linked_header(height)?.map_or(Ok(None), |_| ledger.block(height))?;
-            self.push(block.ok_or_else(|| gap(ledger, height))?)?;
+            self.push(block.ok_or_else(|| gap(ledger, self.first, height))?)?;
         }
         Ok(())
     }
@@ -128,9 +128,9 @@ impl Draft {
             for height in
                 (last.height.0 + 1..=top_above(&proven, last.height).height.0).map(Sequence)
             {
-                proof
-                    .headers
-                    .push(ledger.linked_header(height)?.ok_or_else(|| gap(ledger, height))?);
+                proof.headers.push(
+                    ledger.linked_header(height)?.ok_or_else(|| gap(ledger, self.first, height))?,
+                );
             }
         }
         proof.verify(members, self.first, last).map_err(|_| damaged(last.height))?;
@@ -161,13 +161,16 @@ impl Draft {
     }
 }
 
-fn gap(ledger: &LedgerHandle<impl Storage>, height: Sequence) -> ArchiveError {
+fn gap(ledger: &LedgerHandle<impl Storage>, first: Sequence, height: Sequence) -> ArchiveError {
     let why = if ledger.floor().is_ok_and(|floor| height < floor) {
-        "the replica has pruned it, so begin a new archive"
+        format!(
+            "has pruned block {height}; let a replica that has it write to this archive, or begin a new one"
+        )
     } else {
-        "the replica has to fetch it first; if no peer has it, begin a new archive"
+        format!("has not fetched block {height}; if no peer has it, begin a new archive")
     };
-    Cause::Gap.because(format!("{} needs block {height}, but {why}", layout::folder(height)))
+    Cause::Gap
+        .because(format!("{} cannot be written, since the replica {why}", layout::segment(first)))
 }
 
 fn damaged(height: Sequence) -> ArchiveError {

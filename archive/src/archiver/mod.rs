@@ -33,8 +33,11 @@ const LOOK: Duration = Duration::from_millis(500);
 /// The pause after a failure doubles up to this.
 const RETRY_MAX: Duration = Duration::from_secs(30);
 
-/// An idle archiver reads the marker this often, so that its status tells when the store is gone.
-const MARKER_INTERVAL: Duration = Duration::from_secs(60);
+/// An idle archiver looks at its store this often, so that it notices when the marker or the snapshot is gone.
+const PROBE_INTERVAL: Duration = Duration::from_secs(60);
+
+/// A backlog of blocks gets so much time before each turn of the other jobs, whose failures cause pauses.
+const BACKLOG_TURN: Duration = Duration::from_secs(10);
 
 /// When an archiver writes.
 #[derive(Clone, Copy, Debug)]
@@ -71,7 +74,7 @@ struct Replica<S> {
 struct Writer<S> {
     replica: Replica<S>,
     archive: Archive,
-    marker_read: Instant,
+    probed: Instant,
     /// The lowest block that the archive is not known to have.
     next: Sequence,
     /// The hash and the time of the block below it, if they are known.
@@ -154,7 +157,11 @@ impl<S: Storage> Archiver<S> {
         match trouble {
             _ if status.trouble == words => return,
             Some(error) => {
-                tracing::error!(%archive, cause = error.cause().name(), "archiving and pruning wait: {error}")
+                tracing::error!(
+                    cause = error.cause().name(),
+                    "archiving and pruning wait for {}",
+                    error.at(archive)
+                )
             }
             None => tracing::info!(%archive, "archiving goes on"),
         }
@@ -185,7 +192,7 @@ impl<S: Storage> Writer<S> {
         tracing::info!(height = next.0, "opened the archive");
         Ok(Self {
             replica: replica.clone(),
-            marker_read: Instant::now(),
+            probed: Instant::now(),
             next,
             parent: None,
             draft: None,
@@ -199,29 +206,42 @@ impl<S: Storage> Writer<S> {
     }
 
     fn work(&mut self) -> Result<bool, ArchiveError> {
-        if self.marker_read.elapsed() >= MARKER_INTERVAL {
+        if self.probed.elapsed() >= PROBE_INTERVAL {
             self.check_marker()?;
+            self.list_snapshots()?;
+            self.probed = Instant::now();
         }
-        let is_behind = match self.write_segment() {
+        let is_behind = match self.write_segments() {
             Err(error) if error.cause() == Cause::Gap => {
                 return self.save_snapshot_at_gap().and(Err(error));
             }
             written => written?,
         };
         // Pruning frees the disk, so a store that is too full for a snapshot must not hold it up.
-        let kept_up = self.clear_for_pruning().and_then(|()| self.survey());
+        let kept_up = self.survey().and_then(|()| self.clear_for_pruning());
         self.save_snapshot_if_due(is_behind)?;
         kept_up.map(|()| is_behind)
     }
 
+    /// Returns whether blocks are left that could go on at once.
+    fn write_segments(&mut self) -> Result<bool, ArchiveError> {
+        let began = Instant::now();
+        loop {
+            let is_behind = self.write_segment()?;
+            self.publish();
+            if !is_behind || began.elapsed() >= BACKLOG_TURN {
+                return Ok(is_behind);
+            }
+        }
+    }
+
     /// Comes before every upload, since a folder is made again where its disk was.
-    fn check_marker(&mut self) -> Result<(), ArchiveError> {
+    fn check_marker(&self) -> Result<(), ArchiveError> {
         if Marker::read(&self.archive.store, &self.archive.members().cluster())?
             != self.archive.marker
         {
             return Err(Cause::NoMarker.because(format!("{MARKER} was replaced")));
         }
-        self.marker_read = Instant::now();
         Ok(())
     }
 

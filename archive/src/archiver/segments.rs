@@ -53,10 +53,13 @@ impl<S: Storage> Writer<S> {
                 self.draft = Some(draft);
                 return Ok(false);
             }
-            // If another writer was first, the next step reads its segment.
-            if let Some((last, bytes)) = self.store(self.next, draft, &state)? {
-                self.snapshots.weigh(crate::Listed { height: self.next, bytes });
-                self.pass(&last, stable);
+            match self.store(self.next, draft, &state)? {
+                Some((last, bytes)) => {
+                    self.snapshots.weigh(crate::Listed { height: self.next, bytes });
+                    self.pass(&last, stable);
+                }
+                // Another writer was first. A listing may not show its segment yet.
+                None => self.ahead = Some(self.read_next(state.0.header.next_epoch)?),
             }
         }
         Ok(self.next <= stable)

@@ -8,15 +8,19 @@ use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::snapshot_file::{self, Chunks, SnapshotError, SnapshotWriter};
 use conclave_consensus::execution::storage::Storage;
 use conclave_crypto::Digest;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-/// While blocks cannot be archived, a snapshot is this often due.
-const INTERVAL_AT_GAP: Duration = Duration::from_secs(24 * 3600);
+/// While blocks cannot be archived, a snapshot is this often due, by the ledger's time.
+const INTERVAL_AT_GAP_MS: u64 = 24 * 3_600_000;
+
+/// After a failed upload, the next one waits so many times as long as that took.
+const PAUSE_FACTOR: u32 = 4;
 
 /// The newest snapshot of an archive, and the segments since.
 pub(super) struct Snapshots {
     pub(super) newest: Option<Listed>,
-    since: Instant,
+    /// Why the last upload has failed, and when the next may begin.
+    failure: Option<(ArchiveError, Instant)>,
     later_bytes: u64,
     least_bytes: u64,
 }
@@ -29,7 +33,7 @@ impl Snapshots {
         schedule: Schedule,
     ) -> Result<Self, ArchiveError> {
         let (newest, least_bytes) = (archive.snapshots()?.pop(), schedule.snapshot_after_bytes);
-        let mut snapshots = Self { newest, since: Instant::now(), later_bytes: 0, least_bytes };
+        let mut snapshots = Self { newest, failure: None, later_bytes: 0, least_bytes };
         let mut from = newest.map_or(next, |it| it.height);
         while from < next && !snapshots.is_due() {
             archive
@@ -54,45 +58,75 @@ impl Snapshots {
     }
 
     fn take(&mut self, newest: Listed) {
-        (self.newest, self.since, self.later_bytes) = (Some(newest), Instant::now(), 0);
+        (self.newest, self.later_bytes) = (Some(newest), 0);
     }
 }
 
 impl<S: Storage> Writer<S> {
+    /// Notices a snapshot that another writer has saved, and one that is lost.
+    pub(super) fn list_snapshots(&mut self) -> Result<(), ArchiveError> {
+        let listed = self.archive.snapshots()?.pop();
+        if listed < self.snapshots.newest {
+            (self.snapshots.newest, self.snapshots.later_bytes) = (listed, u64::MAX);
+        } else if let Some(newer) = listed.filter(|it| Some(*it) > self.snapshots.newest) {
+            self.snapshots.take(newer);
+        }
+        Ok(())
+    }
+
+    pub(super) fn gives_state(&self) -> bool {
+        self.archive.gives_state(self.snapshots.newest.map(|it| it.height))
+    }
+
     /// Blocks come first, unless they are of no use without a snapshot. None is saved while the ledger could be of another history.
     pub(super) fn save_snapshot_if_due(&mut self, is_behind: bool) -> Result<(), ArchiveError> {
-        let is_urgent = self.snapshots.newest.is_none() && self.archive.first_block() > Sequence(1);
         let is_compared = self.parent.is_some() && self.ahead.is_none();
-        if self.snapshots.is_due() && is_compared && (is_urgent || !is_behind) {
-            self.save_snapshot()
-        } else {
-            Ok(())
-        }
+        self.save_snapshot_if(|writer| {
+            is_compared && (!writer.gives_state() || (writer.snapshots.is_due() && !is_behind))
+        })
     }
 
     /// Saves the state although the blocks that led to it are missing.
     pub(super) fn save_snapshot_at_gap(&mut self) -> Result<(), ArchiveError> {
-        let is_below_gap = self.snapshots.newest.is_none_or(|it| it.height < self.next);
-        if is_below_gap || self.snapshots.since.elapsed() >= INTERVAL_AT_GAP {
-            self.save_snapshot()
-        } else {
-            Ok(())
+        self.save_snapshot_if(|writer| {
+            let (ledger, above_gap) = (
+                &writer.replica.ledger,
+                writer.snapshots.newest.filter(|it| it.height >= writer.next),
+            );
+            let then = above_gap.and_then(|it| ledger.header(it.height).ok().flatten());
+            let now = ledger.certified_state().map(|(target, _)| target.header);
+            then.zip(now).is_none_or(|(then, now)| {
+                now.timestamp.0.saturating_sub(then.timestamp.0) >= INTERVAL_AT_GAP_MS
+            })
+        })
+    }
+
+    fn save_snapshot_if(&mut self, is_due: impl Fn(&Self) -> bool) -> Result<(), ArchiveError> {
+        if !is_due(self) {
+            return Ok(());
         }
+        if let Some((error, _)) =
+            self.snapshots.failure.as_ref().filter(|(_, retry)| Instant::now() < *retry)
+        {
+            return Err(error.clone());
+        }
+        self.check_marker()?;
+        self.list_snapshots()?;
+        let began = Instant::now();
+        let saved = if is_due(self) { self.save_snapshot() } else { Ok(()) };
+        self.snapshots.failure = saved
+            .clone()
+            .err()
+            .map(|error| (error, Instant::now() + PAUSE_FACTOR * began.elapsed()));
+        saved
     }
 
     /// Checks the snapshot while it is uploaded. A failed or stalled call ends the upload, which frees the state that it pins.
     fn save_snapshot(&mut self) -> Result<(), ArchiveError> {
-        self.check_marker()?;
-        // Another writer may have saved one.
-        if let Some(newer) =
-            self.archive.snapshots()?.pop().filter(|it| Some(*it) > self.snapshots.newest)
-        {
-            self.snapshots.take(newer);
-            return Ok(());
-        }
         let Some((target, state)) = self.replica.ledger.certified_state() else { return Ok(()) };
         let (height, name) = (target.height(), layout::snapshot(target.height()));
         if self.snapshots.newest.is_some_and(|it| it.height >= height) {
+            self.snapshots.later_bytes = 0;
             return Ok(());
         }
         let (genesis, secret) = (self.replica.genesis.clone(), Digest::from_bytes(rand::random()));
@@ -103,8 +137,7 @@ impl<S: Storage> Writer<S> {
             upload.write(&chunk)?;
             // A large state takes hours, and new blocks must not wait for it. The next step reports their failure.
             if looked.elapsed() >= LOOK {
-                while self.write_segment().unwrap_or(false) {}
-                self.publish();
+                let _ = self.write_segments();
                 looked = Instant::now();
             }
             Ok::<_, ArchiveError>(chunk)

@@ -174,6 +174,9 @@ fn lost_objects_are_written_again_before_pruning_and_after_a_start() {
     replica.grow_to(124);
     replica.archive().unwrap();
     assert_eq!(folder.verify(Some(&bookmark)).unwrap().height.0, 124);
+    lose(1);
+    replica.restart(&folder);
+    assert_names(&replica.archive().unwrap_err(), Cause::Gap, &layout::segment(Sequence(1)));
 }
 
 #[test]
@@ -220,6 +223,8 @@ fn a_folder_without_its_marker_stays_empty() {
         (0, 1, Some("no_marker"))
     );
     fs::rename(away, folder.path("")).unwrap();
+    fs::remove_file(folder.path(MARKER)).unwrap();
+    assert_eq!(crate::resume(&folder.store(), folder.genesis.cluster()), Ok(Some(Sequence(1))));
     replica.archive().unwrap();
     assert_eq!((folder.verify(None).unwrap().height.0, replica.status().trouble), (40, None));
 }
@@ -232,14 +237,20 @@ fn a_gap_stops_the_blocks_but_not_the_snapshots_and_a_new_archive_begins_above_i
     assert_names(&replica.archive().unwrap_err(), Cause::Gap, "block 9");
     assert_eq!(folder.verify(None).unwrap().snapshot, Some(Sequence(60)));
 
-    let (above, too_high) = (Folder::new("pbft", 40), Folder::new("pbft", 50));
+    let above = Folder::new("pbft", 40);
     replica.restart(&above);
     replica.archive().unwrap();
     assert_eq!(above.verify(None).unwrap().blocks_checked, 21);
     fs::remove_file(above.path(&layout::snapshot(Sequence(60)))).unwrap();
     assert_names(&above.verify(None).unwrap_err(), Cause::Damaged, "no snapshot");
+    replica.prune_below(60).unwrap();
+    replica.grow_to(80);
+    replica.prune_below(80).unwrap();
+    assert!(above.verify(None).is_ok() && replica.floor() > 40, "the lost snapshot is replaced");
+    let too_high = Folder::new("pbft", 90);
+    replica.grow_to(100);
     replica.restart(&too_high);
-    assert_names(&replica.prune_below(60).unwrap_err(), Cause::Gap, "would not keep");
+    assert_names(&replica.prune_below(100).unwrap_err(), Cause::Gap, "would not keep");
 }
 
 #[test]
@@ -258,4 +269,24 @@ fn snapshots_take_no_more_space_than_the_blocks_between_them() {
     let name = layout::snapshot(snapshots[1].height);
     fs::write(folder.path(&name), &folder.read(&name)[..100]).unwrap();
     assert_names(&folder.verify(None).unwrap_err(), Cause::Damaged, &name);
+}
+
+#[test]
+fn a_bookmark_notices_an_emptied_snapshot_and_a_lost_end_of_an_epoch() {
+    let (folder, _) = archived("pbft", 20);
+    let bookmark = folder.verify(None).unwrap().bookmark;
+    let (snapshot, end) = (layout::snapshot(Sequence(20)), layout::epoch_end(Epoch(0)));
+    fs::write(folder.path(&snapshot), "").unwrap();
+    assert_names(&folder.verify(Some(&bookmark)).unwrap_err(), Cause::Damaged, &snapshot);
+    fs::remove_file(folder.path(&end)).unwrap();
+    assert_names(&folder.verify(Some(&bookmark)).unwrap_err(), Cause::Damaged, &end);
+}
+
+#[test]
+fn a_name_that_is_taken_but_cannot_be_read_stops_the_writer() {
+    let (folder, mut replica) = archived("raft", 8);
+    let name = layout::segment(Sequence(9));
+    std::os::unix::fs::symlink("nowhere", folder.path(&name)).unwrap();
+    replica.grow_to(12);
+    assert_names(&replica.archive().unwrap_err(), Cause::Damaged, &name);
 }

@@ -12,9 +12,8 @@ const SURVEYED_MAX: usize = 4;
 const CLEARED_MAX: usize = 64;
 
 impl<S: Storage> Writer<S> {
-    /// Once after each start, looks for every segment whose blocks the ledger has not pruned.
+    /// Once after each start, looks for every segment.
     pub(super) fn survey(&mut self) -> Result<(), ArchiveError> {
-        self.surveyed = self.surveyed.max(self.replica.ledger.floor()?);
         for _ in 0..SURVEYED_MAX {
             if self.surveyed >= self.next {
                 // Later segments are this writer's own work.
@@ -55,7 +54,10 @@ impl<S: Storage> Writer<S> {
             (cleared, parent) = (segment.last().height.next(), Some(segment.last().hash()));
         }
         if cleared > floor {
-            self.replica.clearance.grant(cleared);
+            self.list_snapshots()?;
+            if self.gives_state() {
+                self.replica.clearance.grant(cleared);
+            }
         }
         Ok(())
     }

@@ -20,16 +20,29 @@ type Variables = BTreeMap<String, String>;
 /// A read fails if the store is silent for so long. A write has no such limit, since the store is silent until it has all bytes.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 
-/// Returns a client for reads, and one for writes.
+/// A client for reads, and one for writes.
+type Clients = [Arc<dyn ObjectStore>; 2];
+
+/// Also returns words for the endpoint and the origin of the keys.
 pub(super) fn open(
     name: &str,
     prefix: &str,
     variables: &Variables,
     own_file: Option<&Path>,
-) -> Result<[Arc<dyn ObjectStore>; 2], ArchiveError> {
-    let builder = configure(variables, own_file)
-        .map_err(|why| Cause::Settings.because(why))?
-        .with_bucket_name(name);
+) -> Result<(Clients, Option<String>), ArchiveError> {
+    let file = file_of(variables, own_file);
+    let origin = match file.as_ref().filter(|_| variable(variables, "AWS_ACCESS_KEY_ID").is_none())
+    {
+        Some(file) => format!("with the credentials of {}", file.display()),
+        None => "with the credentials of the environment".to_owned(),
+    };
+    let refused = |why| {
+        Cause::Settings
+            .because(why)
+            .with_settings(file.as_ref().map(|it| format!("{} was read", it.display())))
+    };
+    let builder = configure(variables, file.as_deref()).map_err(refused)?.with_bucket_name(name);
+    let settings = format!("at {}, {origin}", endpoint(&builder).as_deref().unwrap_or("AWS"));
     // It fails only if a provider is installed already.
     let _ = rustls::crypto::ring::default_provider().install_default();
     // The library's message could quote a value.
@@ -43,12 +56,25 @@ pub(super) fn open(
     let build = |builder: AmazonS3Builder| {
         Ok::<_, ArchiveError>(Arc::new(PrefixStore::new(builder.build().map_err(invalid)?, prefix)))
     };
-    Ok([build(reads)?, build(builder)?])
+    Ok(([build(reads)?, build(builder)?], Some(settings)))
 }
 
-fn configure(variables: &Variables, own_file: Option<&Path>) -> Result<AmazonS3Builder, String> {
-    let variable = |name: &str| variables.get(name).map(|it| it.trim()).filter(|it| !it.is_empty());
-    let mut settings = from_file(&variable, own_file)?;
+fn variable<'a>(variables: &'a Variables, name: &str) -> Option<&'a str> {
+    variables.get(name).map(|it| it.trim()).filter(|it| !it.is_empty())
+}
+
+/// The first of these files: the one that a variable names, the replica's, and the user's.
+fn file_of(variables: &Variables, own_file: Option<&Path>) -> Option<PathBuf> {
+    let users = variable(variables, "HOME").map(|it| Path::new(it).join(".aws/credentials"));
+    let named = variable(variables, "AWS_SHARED_CREDENTIALS_FILE").map(PathBuf::from);
+    named.or_else(|| own_file.map(Path::to_owned).into_iter().chain(users).find(|it| it.exists()))
+}
+
+fn configure(variables: &Variables, file: Option<&Path>) -> Result<AmazonS3Builder, String> {
+    let variable = |name: &str| variable(variables, name);
+    let text = file.map(read_credentials).transpose().map_err(|error| error.to_string())?;
+    let mut settings =
+        profile(&text.unwrap_or_default(), variable("AWS_PROFILE").unwrap_or("default"));
     // Half of the file's credentials would not fit those of the environment.
     if variable("AWS_ACCESS_KEY_ID").is_some() {
         settings.retain(|(key, _)| {
@@ -77,19 +103,20 @@ fn configure(variables: &Variables, own_file: Option<&Path>) -> Result<AmazonS3B
     with_credentials(with_endpoint(builder)?, variable(MACHINE_ROLE) == Some("true"))
 }
 
+fn endpoint(builder: &AmazonS3Builder) -> Option<String> {
+    builder.get_config_value(&Key::S3Endpoint).or_else(|| builder.get_config_value(&Key::Endpoint))
+}
+
 fn with_endpoint(builder: AmazonS3Builder) -> Result<AmazonS3Builder, String> {
     if builder
         .get_config_value(&Key::Region)
         .is_some_and(|it| !it.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_".contains(&it)))
     {
-        return Err("AWS_REGION is not the name of a region, such as eu-central-1".to_owned());
+        return Err(
+            "region or AWS_REGION is not the name of a region, such as eu-central-1".to_owned()
+        );
     }
-    let Some(endpoint) = builder
-        .get_config_value(&Key::S3Endpoint)
-        .or_else(|| builder.get_config_value(&Key::Endpoint))
-    else {
-        return Ok(builder);
-    };
+    let Some(endpoint) = endpoint(&builder) else { return Ok(builder) };
     let is_plain = endpoint.starts_with("http://");
     let is_url = endpoint.parse::<http::Uri>().is_ok() && reqwest::Url::parse(&endpoint).is_ok();
     if !is_url
@@ -97,7 +124,7 @@ fn with_endpoint(builder: AmazonS3Builder) -> Result<AmazonS3Builder, String> {
         || endpoint.contains(['@', '?', '#'])
     {
         return Err(
-            "AWS_ENDPOINT_URL is not a URL like https://s3.example.org:9000, without a user"
+            "endpoint_url or AWS_ENDPOINT_URL is not a URL like https://s3.example.org:9000, without a user"
                 .to_owned(),
         );
     }
@@ -115,7 +142,7 @@ fn with_credentials(
     match (has(Key::AccessKeyId), has(Key::SecretAccessKey)) {
         (true, true) => Ok(builder),
         (true, false) | (false, true) => {
-            Err("the credentials need both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY".to_owned())
+            Err("the credentials need both aws_access_key_id and aws_secret_access_key".to_owned())
         }
         _ if uses_machine_role || (has(Key::WebIdentityTokenFile) && has(Key::RoleArn)) => {
             Ok(builder)
@@ -129,23 +156,6 @@ fn with_credentials(
              or set {MACHINE_ROLE}=true"
         )),
     }
-}
-
-/// The settings of the profile in the first of these files: the one that a variable names, the replica's, and the user's.
-fn from_file<'a>(
-    variable: &dyn Fn(&str) -> Option<&'a str>,
-    own_file: Option<&Path>,
-) -> Result<Vec<(Key, String)>, String> {
-    let usual = own_file
-        .map(Path::to_owned)
-        .into_iter()
-        .chain(variable("HOME").map(|it| Path::new(it).join(".aws/credentials")));
-    let named = variable("AWS_SHARED_CREDENTIALS_FILE").map(PathBuf::from);
-    let Some(path) = named.or_else(|| usual.into_iter().find(|it| it.exists())) else {
-        return Ok(Vec::new());
-    };
-    let text = read_credentials(&path).map_err(|error| error.to_string())?;
-    Ok(profile(&text, variable("AWS_PROFILE").unwrap_or("default")))
 }
 
 /// Lines above the first section count for every profile, so a file of variables works too.

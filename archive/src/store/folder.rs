@@ -26,7 +26,7 @@ impl Folder {
             Ok(_) => {}
             Err(error) if error.kind() == ErrorKind::NotFound => {
                 return Err(Cause::NoMarker.because(
-                    "the folder does not exist; check its name and that its disk is mounted, or begin an archive with `conclave-node archive init`",
+                    "the folder does not exist; check its name and that its disk is mounted; only a new archive needs `conclave-node archive init`",
                 ));
             }
             Err(error) => {

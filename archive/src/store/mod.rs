@@ -41,6 +41,8 @@ pub struct Store {
     /// The same objects, through a client with the patience that a write needs.
     uploads: Arc<dyn ObjectStore>,
     folder: Option<Arc<Folder>>,
+    /// For a bucket, its endpoint and the origin of its keys, in words.
+    settings: Option<String>,
     runner: Arc<Runner>,
 }
 
@@ -51,7 +53,7 @@ impl Store {
     /// If a bucket's credentials are missing or malformed, or a folder does not exist.
     pub fn open(location: &Location, access: &Access) -> Result<Self, ArchiveError> {
         let runner = Arc::new(Runner::new(access.stop.clone())?);
-        let ([objects, uploads], folder) = match location {
+        let (([objects, uploads], settings), folder) = match location {
             Location::Bucket { name, prefix } => {
                 let variables = std::env::vars_os().filter_map(|(name, value)| {
                     Some((name.into_string().ok()?, value.into_string().ok()?))
@@ -71,10 +73,10 @@ impl Store {
                 let opened = Arc::clone(&folder);
                 let objects: Arc<dyn ObjectStore> =
                     Arc::new(runner.blocking("open the folder", move || opened.open())??);
-                ([Arc::clone(&objects), objects], Some(folder))
+                (([Arc::clone(&objects), objects], None), Some(folder))
             }
         };
-        Ok(Self { objects, uploads, folder, runner })
+        Ok(Self { objects, uploads, folder, settings, runner })
     }
 
     /// A whole object; `None` if there is none.
@@ -178,6 +180,8 @@ impl Store {
         action: &str,
         call: impl Future<Output = object_store::Result<T>>,
     ) -> Result<T, ArchiveError> {
-        self.runner.wait(action, call)?.map_err(|error| words::explain(action, &error))
+        self.runner
+            .wait(action, call)?
+            .map_err(|error| words::explain(action, &error).with_settings(self.settings.clone()))
     }
 }

@@ -10,6 +10,10 @@ pub(super) fn explain(action: &str, error: &object_store::Error) -> ArchiveError
     let (cause, why) = match of_response(&error.to_string()) {
         Some(found) => found,
         None => match chain.iter().rev().find_map(|it| it.downcast_ref::<io::Error>()) {
+            Some(error) if error.to_string().contains("InvalidContentType") => (
+                Cause::Settings,
+                "the store does not speak TLS, so its endpoint needs http://".to_owned(),
+            ),
             Some(error) => (of_kind(error.kind()), error.to_string()),
             None => (Cause::Unreachable, chain[chain.len() - 1].to_string()),
         },
@@ -42,6 +46,7 @@ fn of_response(text: &str) -> Option<(Cause, String)> {
     let (cause, advice) =
         match (status.as_deref().unwrap_or_default(), code.as_deref().unwrap_or_default()) {
             (_, "NoSuchBucket") => (Cause::Settings, "; create the bucket first"),
+            (_, "NoSuchKey") => (Cause::Settings, "; the endpoint must not include the bucket"),
             (_, "PermanentRedirect" | "AuthorizationHeaderMalformed") => {
                 (Cause::Settings, "; check AWS_REGION")
             }

@@ -107,7 +107,7 @@ impl Folder {
         found
     }
 
-    fn store(&self) -> Store {
+    pub(super) fn store(&self) -> Store {
         Store::open(&Location::Folder(self.path("")), &Access::default()).unwrap()
     }
 

@@ -19,7 +19,7 @@ use crate::cli::output::Failure;
 /// The options by which a command reads an archive in place of the cluster.
 #[derive(Debug, Args)]
 pub(super) struct FromArchive {
-    /// Reads this archive and asks no replica: a folder, or s3://BUCKET/PREFIX
+    /// Reads this archive and asks no replica: a folder, or s3://BUCKET/PREFIX. It needs --height, and discloses nothing
     #[arg(long, value_name = "URL", requires = "height", conflicts_with = "disclose")]
     archive: Option<String>,
     /// The cluster's genesis file, for --archive without a home
@@ -70,9 +70,8 @@ impl Source {
                 "an archive has no attestations, so its receipts have version 3 or 4",
             ));
         }
-        let failed = |error: ArchiveError| {
-            Failure::new(error.exit_code(), format!("{}: {error}", self.location))
-        };
+        let failed =
+            |error: ArchiveError| Failure::new(error.exit_code(), error.at(&self.location));
         let store = Store::open(&self.location, &Access::default()).map_err(failed)?;
         let mut archive = Archive::open(store, &self.genesis).map_err(failed)?;
         let segment = archive.segment_with(height).map_err(failed)?;

@@ -1,8 +1,8 @@
 //! `archive init`: writes the marker of a replica's archive.
 
 use super::Place;
-use crate::commands::CommandError;
 use crate::commands::ledger::{Home, unreadable};
+use crate::commands::{CommandError, tell};
 use crate::storage::OpenError;
 use conclave_config::ExitCode;
 use conclave_config::archive::Location;
@@ -10,7 +10,9 @@ use conclave_config::files::sync_parent;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::ledger::{floor, lowest, stored_block};
 use serde_json::{Value, json};
+use std::fs::DirBuilder;
 use std::io::ErrorKind;
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 #[derive(Clone, Debug, clap::Args)]
@@ -18,25 +20,38 @@ pub(super) struct Init {
     /// The replica's home. It may be running.
     #[arg(long, value_name = "DIR", env = "CONCLAVE_HOME")]
     home: PathBuf,
-    /// Begin above the old blocks that the replica has not fetched, if no peer has them.
+    /// Begin although the replica has pruned old blocks, or lacks some.
     #[arg(long)]
-    above_gap: bool,
+    without_old_blocks: bool,
 }
 
 impl Init {
     pub(super) fn run(self) -> Result<Vec<(&'static str, Value)>, CommandError> {
         let (home, place) = (Home::load(&self.home)?, Place::of_home(&self.home)?);
-        let wanted = self.first_block(&home)?;
-        if let Location::Folder(path) = &place.0 {
-            make_folder(path)?;
-        }
-        let (store, cluster) = (place.store(Some(&self.home))?, home.genesis.cluster());
-        let first =
-            conclave_archive::init(&store, cluster, wanted).map_err(|it| place.fault(it))?;
+        let (cluster, store) = (home.genesis.cluster(), || place.store(Some(&self.home)));
+        let existing = match &place.0 {
+            Location::Folder(path) if !path.exists() => None,
+            Location::Folder(_) | Location::Bucket { .. } => {
+                conclave_archive::resume(&store()?, cluster).map_err(|it| place.fault(it))?
+            }
+        };
+        let first = if let Some(first) = existing {
+            tell(
+                "this archive has blocks already, and goes on; for a new one, name another place in node.toml",
+            );
+            first
+        } else {
+            let wanted = self.first_block(&home)?;
+            if let Location::Folder(path) = &place.0 {
+                make_folder(path)?;
+            }
+            conclave_archive::init(&store()?, cluster, wanted).map_err(|it| place.fault(it))?
+        };
         Ok(vec![
             ("archive", json!(place.0.to_string())),
             ("cluster", json!(cluster)),
             ("first_block", json!(first)),
+            ("new", json!(existing.is_none())),
         ])
     }
 
@@ -47,27 +62,35 @@ impl Init {
         };
         let (floor, lowest) =
             (floor(&ledger).map_err(unreadable)?, lowest(&ledger).map_err(unreadable)?);
-        if lowest <= floor {
-            return Ok(floor);
-        }
-        if !self.above_gap {
-            let message = format!(
-                "the replica lacks blocks below {lowest}; wait until it has fetched them, or if no peer has them, add --above-gap"
-            );
-            return Err(CommandError::new(ExitCode::Refused, message));
-        }
         // A transferred state comes with only the header of its block.
-        Ok(if stored_block(&ledger, lowest).is_ok() { lowest } else { lowest.next() })
+        let is_whole = lowest == Sequence(1) || stored_block(&ledger, lowest).is_ok();
+        let first = if is_whole { lowest } else { lowest.next() };
+        if first == Sequence(1) || self.without_old_blocks {
+            return Ok(first);
+        }
+        let advice = if lowest > floor {
+            "wait until the replica has fetched them"
+        } else {
+            "the replica has pruned them; if it has an archive already, check that this is its place and that its disk is mounted"
+        };
+        let message = format!(
+            "a new archive would lack the blocks below {first}: {advice}, or add --without-old-blocks"
+        );
+        Err(CommandError::new(ExitCode::Refused, message))
     }
 }
 
 /// Makes no parent, which may be the place of a disk that is not mounted.
 fn make_folder(path: &Path) -> Result<(), CommandError> {
-    match std::fs::create_dir(path).and_then(|()| sync_parent(path)) {
-        Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(CommandError::new(
-            ExitCode::Io,
-            format!("cannot make the folder {}: {error}", path.display()),
-        )),
-        Ok(()) | Err(_) => Ok(()),
-    }
+    let why = match DirBuilder::new().mode(0o700).create(path).and_then(|()| sync_parent(path)) {
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            "its parent does not exist; is the disk mounted?".to_owned()
+        }
+        Err(error) if error.kind() != ErrorKind::AlreadyExists => error.to_string(),
+        Ok(()) | Err(_) => return Ok(()),
+    };
+    Err(CommandError::new(
+        ExitCode::Io,
+        format!("cannot make the folder {}: {why}", path.display()),
+    ))
 }

@@ -118,7 +118,7 @@ impl Place {
     }
 
     fn fault(&self, error: ArchiveError) -> CommandError {
-        CommandError::new(error.exit_code(), format!("{}: {error}", self.0))
+        CommandError::new(error.exit_code(), error.at(&self.0))
     }
 }
 

@@ -11,7 +11,7 @@ use crate::new_file::NewFile;
 use crate::storage::{RocksStorage, SharedResources};
 use conclave_archive::{ArchiveError, Listed};
 use conclave_config::program::streams::{remarks, takes_standard_output};
-use conclave_config::{ExitCode, Protocol, date};
+use conclave_config::{ExitCode, date};
 use conclave_consensus::common::message::CheckpointCertificate;
 use conclave_consensus::common::types::{Epoch, Sequence};
 use conclave_consensus::execution::executor;
@@ -100,9 +100,8 @@ impl Replay {
         state: &mut State,
     ) -> Result<(Option<Start>, String), CommandError> {
         let Opened { archive, genesis, place } = opened;
-        let newest =
-            archive.snapshots().map_err(|it| place.fault(it))?.pop().filter(|_| !self.from_genesis);
-        let (start, name) = match (&self.from, newest) {
+        let newest = archive.snapshots().map_err(|it| place.fault(it))?.pop();
+        let (start, name) = match (&self.from, newest.filter(|_| !self.from_genesis)) {
             (Some(file), _) => (Start::of_file(file, genesis, state)?, file.display().to_string()),
             (None, Some(listed @ Listed { bytes: length, .. })) => {
                 let ((name, bytes), bar) = (archive.snapshot(listed), bar());
@@ -128,6 +127,14 @@ impl Replay {
             (None, None) => return Ok((None, "the genesis".to_owned())),
         };
         let height = archive.claimed_height().map_err(|it| place.fault(it))?.unwrap_or_default();
+        if start.height() > newest.map_or(height, |it| it.height.max(height)) {
+            let message = format!(
+                "{}: the archive ends with block {height}, below block {} of {name}",
+                place.0,
+                start.height()
+            );
+            return Err(CommandError::new(ExitCode::Error, message));
+        }
         if (archive.first_block()..=height).contains(&start.height()) {
             archive.check_header(&start.target.header, &name).map_err(|it| place.fault(it))?;
         }
@@ -160,7 +167,7 @@ fn last_checkpoint(
     search().map_err(|it| place.fault(it))
 }
 
-/// Checks every signature of the blocks up to `end`, and executes them.
+/// Checks the clients' signatures in the blocks up to `end`, and executes them.
 fn execute(
     opened: &mut Opened,
     start: Option<&Start>,
@@ -169,10 +176,9 @@ fn execute(
     decisions: &mut Decisions,
 ) -> Result<Reached, CommandError> {
     let Opened { archive, genesis, place } = opened;
-    let (protocol, cluster, keys) = (Protocol::of(genesis), genesis.cluster(), KeyCache::default());
-    let commits =
-        |members: &_, committed: &_| protocol.verify_certificate(&cluster, members, committed);
-    let mut chain = Chain::new(genesis, &commits);
+    let (cluster, keys) = (genesis.cluster(), KeyCache::default());
+    // A checkpoint proves more than a commit certificate, which no hash covers. A store must not be able to fail the audit by altering one.
+    let mut chain = Chain::new(genesis, &|_, _| Ok(()));
     if let Some(start) = start {
         chain.skip_past(&start.ledger, &start.target).map_err(scratch::refused)?;
     }

@@ -64,10 +64,15 @@ impl Verify {
             ));
         }
         let is_certified = genesis.faults().replicas_may_lie();
-        let proof = if is_certified {
-            "a quorum has signed every block and snapshot"
-        } else {
-            "none; this cluster signs nothing, so the archive is only consistent with itself"
+        let proof = match archive.first_block().0 {
+            _ if !is_certified => {
+                "none; this cluster signs nothing, so the archive is only consistent with itself"
+                    .to_owned()
+            }
+            1 => "a quorum has signed every block and snapshot".to_owned(),
+            first => format!(
+                "a quorum has signed its blocks and snapshots, but it lacks all blocks below {first}"
+            ),
         };
         Ok(vec![
             ("cluster", json!(genesis.cluster())),

@@ -17,7 +17,7 @@ pub(super) fn behind(cluster: &Cluster<'_>) -> Vec<Finding> {
             Some(trouble) => (
                 "archive-stopped",
                 format!("The archive of {} has stopped: {}.", name(row), words(trouble)),
-                "It prunes nothing meanwhile, so its disk fills. Fix the cause, or remove `archive` from its node.toml to let it prune again.",
+                "It tries again by itself, and prunes nothing meanwhile. docs/operate/incidents.md has the remedy for each cause; removing `archive` from its node.toml lets it prune.",
             ),
             None if lag_ms > archive.interval_ms.saturating_add(LATE_MS) => (
                 "archive-behind",
