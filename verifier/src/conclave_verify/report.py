@@ -26,7 +26,8 @@ def of_receipt(proven: ProvenRequest | ProvenValue) -> Fields:
     if found := proven.disclosed_input:
         labels: Fields = {"claimed_by": found.claimed_by, "about": found.about}
         place: Fields = {"key": found.key} if found.key else {}
-        fields["disclosed_input"] = place | labels | {"value": found.value, "fields": [*found.fields]}
+        shown: Fields = {"value": found.value, "fields": [*found.fields]}
+        fields["disclosed_input"] = place | labels | shown
     return fields | content
 
 
