@@ -9,6 +9,7 @@ mod archiver;
 mod error;
 mod layout;
 mod marker;
+mod past;
 mod reading;
 mod receipt;
 mod segment;

@@ -12,6 +12,7 @@ use conclave_consensus::common::message::{BlockHeader, CheckpointCertificate};
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::common::wire::{self, FRAME_BYTES_MAX, WireError};
 use conclave_consensus::execution::anchors::{Anchor, INTERVAL};
+use conclave_consensus::execution::governance::EventPrefixes;
 use conclave_consensus::execution::ledger::{BLOCK_BYTES_MAX, StoredBlock};
 use conclave_consensus::execution::staging::TransferTarget;
 use conclave_consensus::execution::state_proof::{ProvenState, RowName, RowProof, StateProof};
@@ -40,6 +41,7 @@ const BLOCK: u8 = 0;
 const HEADER: u8 = 1;
 const CHECKPOINT: u8 = 2;
 const ROW: u8 = 3;
+const EVENTS: u8 = 4;
 
 /// The bytes before the compressed content.
 #[derive(Serialize, Deserialize)]
@@ -67,6 +69,8 @@ pub(crate) struct Proof {
     pub(crate) checkpoint: TransferTarget,
     /// The anchors, and the rows by which a receipt names its client's organization and its application's version.
     pub(crate) rows: Vec<(RowName, RowProof)>,
+    /// The row by which a history tells events from other keys.
+    pub(crate) events: RowProof,
 }
 
 /// A segment whose blocks a quorum has signed. Where replicas sign nothing, it is only consistent with itself.
@@ -76,6 +80,7 @@ pub struct ProvenSegment {
     blocks: Vec<StoredBlock>,
     pub(crate) headers: Vec<BlockHeader>,
     pub(crate) state: ProvenState,
+    pub(crate) events: EventPrefixes,
 }
 
 /// The content of a segment that is being written.
@@ -96,6 +101,7 @@ impl Content {
         proof.headers.iter().for_each(|header| self.record(HEADER, header));
         self.record(CHECKPOINT, &proof.checkpoint);
         proof.rows.iter().for_each(|row| self.record(ROW, row));
+        self.record(EVENTS, &proof.events);
         let (cluster, last, content_bytes) = (last.cluster, last.height, length(self.0.len()));
         let mut object = wire::encode(&Head {
             magic: MAGIC,
@@ -163,8 +169,8 @@ impl Segment {
     fn of_records(mut content: &[u8], head: &Head) -> Result<Self, &'static str> {
         const MALFORMED: &str = "a record is malformed";
         let count = (head.last.0 - head.first.0 + 1) as usize;
-        let (mut blocks, mut headers, mut checkpoint, mut rows) =
-            (Vec::new(), Vec::new(), None, Vec::new());
+        let (mut blocks, mut headers, mut rows) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut checkpoint, mut events) = (None, None);
         while let Some((kind, rest)) = content.split_first() {
             let (length, rest) = rest.split_first_chunk().ok_or(MALFORMED)?;
             let record;
@@ -181,6 +187,9 @@ impl Segment {
                 ROW if rows.len() < 2 * ROWS_MAX.0 => {
                     wire::decode(record, FRAME_BYTES_MAX).map(|it| rows.push(it))
                 }
+                EVENTS if events.is_none() => {
+                    wire::decode(record, FRAME_BYTES_MAX).map(|it| events = Some(it))
+                }
                 _ => return Err("it has a record too many"),
             };
             taken.map_err(|_| MALFORMED)?;
@@ -189,7 +198,8 @@ impl Segment {
             return Err("it does not have the blocks that it claims");
         }
         let checkpoint = checkpoint.ok_or("it has no checkpoint")?;
-        Ok(Self { blocks, proof: Proof { headers, checkpoint, rows } })
+        let events = events.ok_or("it lacks the prefixes of events")?;
+        Ok(Self { blocks, proof: Proof { headers, checkpoint, rows, events } })
     }
 
     /// The checkpoint that it claims. The members have to be known up to that epoch.
@@ -214,7 +224,10 @@ impl Segment {
         }
         check_chain(blocks.iter().map(|it| &it.header)).map_err(damaged)?;
         let state = proof.verify(members, first.height, last).map_err(damaged)?;
-        Ok(ProvenSegment { blocks, headers: proof.headers, state })
+        let events = proof.events.verify_event_prefixes(state.header());
+        let events =
+            events.map_err(|_| damaged("its prefixes of events are not proven".to_owned()))?;
+        Ok(ProvenSegment { blocks, headers: proof.headers, state, events })
     }
 }
 

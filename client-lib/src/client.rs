@@ -143,7 +143,7 @@ impl Committed {
         }
     }
 
-    fn new(proven: Proven, provable: bool) -> Result<Self, ClientError> {
+    pub(crate) fn new(proven: Proven, provable: bool) -> Result<Self, ClientError> {
         let Proven { completion, links } = proven;
         let Completion { outcome, proof, .. } = completion;
         let answer = match outcome {

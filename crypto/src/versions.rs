@@ -67,6 +67,8 @@ pub enum Capability {
     Seals,
     /// A replica executes cluster version 5, or halts at the switch to it.
     ClusterVersion5,
+    /// A replica serves the rows and the changes of a range of keys at any height.
+    Past,
 }
 
 impl From<Feature> for Capability {
@@ -98,6 +100,7 @@ impl WireProtocol {
                 Capability::Feature(Feature::Coordination),
                 Capability::Feature(Feature::StateProofs),
                 Capability::Seals,
+                Capability::Past,
             ],
         }
     }

@@ -132,6 +132,8 @@ pub struct Metrics {
     pub differences: Counter,
     /// Whether the ledger is disputed.
     pub(crate) disputed: Gauge,
+    /// The last block in the index of the past.
+    pub(crate) indexed: Gauge,
     /// Requests refused before ordering, for example because their signature failed or a queue was full.
     pub requests_refused: Counter,
     /// Batches whose clients' signatures this replica checked late: it had left them to others, who did not vouch for
@@ -213,6 +215,7 @@ impl Default for Metrics {
             checked_late: Counter::default(),
             blocks: Counter::default(),
             requests: Counter::default(),
+            indexed: Gauge::default(),
             journal: JournalMetrics::default(),
             ledger_disk: LedgerDisk::default(),
             messages_sent: Counter::default(),
@@ -288,6 +291,11 @@ impl Metrics {
             m.checked_late.clone(),
         );
         conclave.register("blocks", "Blocks executed", m.blocks.clone());
+        conclave.register(
+            "indexed_height",
+            "Last block in the index of the past",
+            m.indexed.clone(),
+        );
         conclave.register("requests", "Requests executed, refusals included", m.requests.clone());
         m.journal.register(conclave);
         conclave.register(

@@ -112,10 +112,13 @@ impl Draft {
         members: &EpochChain,
     ) -> Result<(BlockHeader, Vec<u8>), ArchiveError> {
         let last = self.last.as_ref().expect("an empty draft is not finished");
-        let mut proof =
-            Proof { headers: Vec::new(), checkpoint: checkpoint.clone(), rows: Vec::new() };
+        let mut proof = Proof {
+            headers: Vec::new(),
+            checkpoint: checkpoint.clone(),
+            rows: self.rows(state, last.height)?,
+            events: RowProof::read_event_prefixes(state)?,
+        };
         if members.members().faults().replicas_may_lie() {
-            proof.rows = self.rows(state, last.height)?;
             let proven =
                 proof.state(members, last.height).map_err(|_| damaged(checkpoint.height()))?;
             let is_far =

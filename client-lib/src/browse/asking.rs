@@ -2,11 +2,12 @@
 
 use conclave_config::Attribution;
 use conclave_consensus::clients::frames::browse_wire::{ITEMS_MAX, Query, Reply, Unavailable};
+use conclave_consensus::clients::frames::past_wire;
 use conclave_consensus::clients::receipt::fits_client;
 use conclave_consensus::common::membership::{ClientEntry, Member, Role};
 use conclave_consensus::common::message::SignedRequest;
 use conclave_consensus::common::outcome::Outcome;
-use conclave_consensus::common::types::ClientId;
+use conclave_consensus::common::types::{ClientId, Sequence};
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::common::wire;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,7 +20,7 @@ use tokio::time::{sleep, timeout};
 use super::{Author, BrowseError, Browser, Mark, Suspect};
 use crate::client::Client;
 use crate::connection::Down;
-use crate::driver::{Browse, NotAsked};
+use crate::driver::{AnyQuery, AnyReply, Browse, NotAsked};
 use crate::error::ClientError;
 use crate::text::printable_start;
 
@@ -30,8 +31,8 @@ const CONNECTING: Duration = Duration::from_millis(2);
 /// a block a moment after the f+1 that proved it.
 const RETRIES: (u32, Duration) = (10, Duration::from_millis(20));
 
-/// The wait before a replica is asked again for a checkpoint that is not stable yet.
-const CHECKPOINT_POLL: Duration = Duration::from_millis(50);
+/// The wait before a replica is asked again for a checkpoint that is not stable yet, or for rows that are not indexed yet.
+const POLL: Duration = Duration::from_millis(50);
 
 /// The characters that are kept of an organization's name, which a faulty replica may choose freely.
 const NAME_MAX: usize = 200;
@@ -43,6 +44,8 @@ pub(super) enum NoReply {
     Silent,
     OlderRelease,
     Unavailable(Unavailable),
+    /// Its index of the past ends at this block, and is paused or not.
+    Indexing(Sequence, bool),
     /// Its checkpoint is forged, or of members that are not proven yet.
     Unproven,
     /// The reply is wrong, as this text says.
@@ -71,6 +74,13 @@ impl fmt::Display for NoReply {
             Self::Silent => f.write_str("did not reply in time"),
             Self::OlderRelease => f.write_str("runs an older release"),
             Self::Unavailable(why) => why.fmt(f),
+            Self::Indexing(through, false) => write!(f, "has indexed only {through} blocks so far"),
+            Self::Indexing(through, true) => {
+                write!(
+                    f,
+                    "has indexed only {through} blocks, since less than a tenth of its disk is free"
+                )
+            }
             Self::Unproven => f.write_str("sent a checkpoint that cannot be verified"),
             Self::Wrong(fault) => f.write_str(fault),
         }
@@ -294,6 +304,43 @@ async fn ask(
     query: &Query,
     patience: Duration,
 ) -> Result<Reply, NoReply> {
+    let read = |reply| match reply {
+        AnyReply::Browse(Reply::Unavailable(why)) => Err(NoReply::Unavailable(why)),
+        AnyReply::Browse(reply) => Ok(reply),
+        AnyReply::Past(_) => Err(NoReply::unfitting()),
+    };
+    let is_awaited = |why: &NoReply| {
+        matches!(why, NoReply::Unavailable(Unavailable::Uncertified)) && awaits_checkpoint(query)
+    };
+    persist((client, replica), AnyQuery::Browse(query.clone()), patience, read, is_awaited).await
+}
+
+/// Asks one replica about the past. Each query lets its index work for a moment, so it is asked again until that is far enough.
+pub(super) async fn ask_past(
+    client: &Client,
+    replica: &Member,
+    query: past_wire::Query,
+) -> Result<past_wire::Reply, NoReply> {
+    let read = |reply| match reply {
+        AnyReply::Past(past_wire::Reply::Unavailable(why)) => Err(NoReply::Unavailable(why)),
+        AnyReply::Past(past_wire::Reply::Indexing { through, is_paused }) => {
+            Err(NoReply::Indexing(through, is_paused))
+        }
+        AnyReply::Past(reply) => Ok(reply),
+        AnyReply::Browse(_) => Err(NoReply::unfitting()),
+    };
+    let is_awaited = |why: &NoReply| matches!(why, NoReply::Indexing(_, false));
+    persist((client, replica), AnyQuery::Past(query), client.timeout(), read, is_awaited).await
+}
+
+/// Asks until a reply can be `read`, or its lack is neither awaited nor brief.
+async fn persist<T>(
+    (client, replica): (&Client, &Member),
+    query: AnyQuery,
+    patience: Duration,
+    read: impl Fn(AnyReply) -> Result<T, NoReply>,
+    is_awaited: impl Fn(&NoReply) -> bool,
+) -> Result<T, NoReply> {
     let lost = || NoReply::Down(Down::Lost("the connection ended".to_owned()));
     let mut at_timeout = NoReply::Silent;
     let attempts = async {
@@ -302,21 +349,18 @@ async fn ask(
             let (reply, received) = oneshot::channel();
             let command = Browse::Ask(replica.id, replica.key, query.clone(), reply);
             client.browse(command).await.map_err(|_| lost())?;
-            match received.await.map_err(|_| lost())? {
-                Ok(Reply::Unavailable(Unavailable::Behind(_) | Unavailable::Busy))
+            match received.await.map_err(|_| lost())?.map(&read) {
+                Ok(Err(NoReply::Unavailable(Unavailable::Behind(_) | Unavailable::Busy)))
                     if retries < RETRIES.0 =>
                 {
                     retries += 1;
                     sleep(RETRIES.1).await;
                 }
-                Ok(Reply::Unavailable(why @ Unavailable::Uncertified))
-                    if awaits_checkpoint(query) =>
-                {
-                    at_timeout = NoReply::Unavailable(why);
-                    sleep(CHECKPOINT_POLL).await;
+                Ok(Err(why)) if is_awaited(&why) => {
+                    at_timeout = why;
+                    sleep(POLL).await;
                 }
-                Ok(Reply::Unavailable(why)) => return Err(NoReply::Unavailable(why)),
-                Ok(reply) => return Ok(reply),
+                Ok(reply) => return reply,
                 Err(NotAsked::Connecting) => sleep(CONNECTING).await,
                 Err(NotAsked::Down(down)) => return Err(NoReply::Down(down)),
                 Err(NotAsked::OlderRelease) => return Err(NoReply::OlderRelease),

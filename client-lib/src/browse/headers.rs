@@ -55,6 +55,17 @@ impl Browser {
         }
     }
 
+    /// Turns to the members that the client has learned of meanwhile, and returns whether there are any.
+    pub(super) async fn follow_members(&mut self) -> Result<bool, BrowseError> {
+        let members = super::asking::members(&self.client).await?;
+        let has_new = members.iter().any(|member| !self.replicas.contains(member));
+        if has_new {
+            (self.replicas, self.observers) = (members, None);
+            self.learn_epochs().await?;
+        }
+        Ok(has_new)
+    }
+
     /// The hashes of some blocks, which are asked for together. Where replicas may lie, f+1 of them vouch for each.
     #[doc(hidden)]
     pub async fn block_hashes<const N: usize>(

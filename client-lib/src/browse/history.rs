@@ -214,11 +214,7 @@ impl Browser {
         let (row, read) = client.get(key).await?;
         let height = read.height;
         // The read may have shown the client new members.
-        let members = super::asking::members(&client).await?;
-        if members.iter().any(|member| !self.replicas.contains(member)) {
-            (self.replicas, self.observers) = (members, None);
-            self.learn_epochs().await?;
-        }
+        self.follow_members().await?;
         let mut walk = self.begin(key, row, height).await?;
         let version = walk.next;
         let (mut present, mut former) = (Vec::new(), None);

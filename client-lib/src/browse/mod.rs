@@ -1,4 +1,4 @@
-//! Fetches blocks, the histories of keys, receipts, proofs of values and evidence from a running cluster, and checks them.
+//! Fetches blocks, the past of keys, receipts, proofs of values and evidence from a running cluster, and checks them.
 //!
 //! A [`Browser`] returns each fact with a [`Mark`] that says how certain it is. The browser trusts no single
 //! replica. It fetches contents from one replica, and checks them against headers that f+1 voters confirm or that the voters'
@@ -26,15 +26,19 @@ mod evidence;
 mod headers;
 mod history;
 mod keys;
+mod moments;
 mod observers;
+mod past;
 pub(crate) mod receipts;
 mod state;
 
 pub use block::{Block, BlockRequest, Signer};
 pub use conclave_consensus::clients::client::header_claims::Mark;
+pub use conclave_consensus::execution::past::{Page as PastPage, Selection};
 pub use endorsing::{Comparison, Endorsement};
 pub use history::{Change, EarlierLives, Gap, History, HistoryCursor, HistoryOptions};
 pub use keys::{Child, Children};
+pub use moments::{Located, Moment};
 pub use receipts::{FetchedReceipt, ReceiptVersion};
 pub use state::Unanchored;
 

@@ -1,10 +1,12 @@
 //! Carries queries for blocks, histories and evidence to single replicas. The caller chooses the replica, checks the
 //! reply and keeps the time.
 
-use conclave_consensus::clients::frames::browse_wire::{Frame, Query, Reply};
+use conclave_consensus::clients::frames::browse_wire::{self, Frame};
+use conclave_consensus::clients::frames::past_wire;
 use conclave_consensus::common::membership::Member;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::PublicKey;
+use conclave_crypto::versions::Capability;
 use std::collections::BTreeMap;
 use tokio::sync::oneshot;
 
@@ -17,7 +19,21 @@ pub(crate) enum Browse {
     /// Asks which replicas the driver connects to.
     Members(oneshot::Sender<Vec<Member>>),
     /// Sends a query to the replica with this id and key. The channel is closed if the connection ends before the reply.
-    Ask(ReplicaId, PublicKey, Query, oneshot::Sender<Result<Reply, NotAsked>>),
+    Ask(ReplicaId, PublicKey, AnyQuery, oneshot::Sender<Result<AnyReply, NotAsked>>),
+}
+
+/// A query of either family.
+#[derive(Clone, Debug)]
+pub(crate) enum AnyQuery {
+    Browse(browse_wire::Query),
+    Past(past_wire::Query),
+}
+
+/// A reply of either family. A faulty replica may choose the wrong one.
+#[derive(Debug)]
+pub(crate) enum AnyReply {
+    Browse(browse_wire::Reply),
+    Past(past_wire::Reply),
 }
 
 /// The reason why a query was not sent.
@@ -33,7 +49,7 @@ pub(crate) enum NotAsked {
 
 /// The queries in flight, by the replica's key and token. Each has a caller that waits, or is removed with the next query.
 /// Replica ids are not safe to use here, because a quorum can give the id of the client's own replica to another key at any moment.
-pub(super) type Queries = BTreeMap<(PublicKey, u64), oneshot::Sender<Result<Reply, NotAsked>>>;
+pub(super) type Queries = BTreeMap<(PublicKey, u64), oneshot::Sender<Result<AnyReply, NotAsked>>>;
 
 impl Driver {
     pub(super) fn browse(&mut self, browse: Browse) {
@@ -53,24 +69,37 @@ impl Driver {
         }
     }
 
-    fn send_query(&mut self, id: ReplicaId, key: PublicKey, query: Query) -> Result<u64, NotAsked> {
+    fn send_query(
+        &mut self,
+        id: ReplicaId,
+        key: PublicKey,
+        query: AnyQuery,
+    ) -> Result<u64, NotAsked> {
         let left =
             || NotAsked::Down(Down::Lost("its key is no longer that of a member".to_owned()));
         let replica = self.replicas.get(&id).filter(|it| it.member.key == key).ok_or_else(left)?;
         let down = || replica.down.clone().map_or(NotAsked::Connecting, NotAsked::Down);
-        if !self.core.version(id).ok_or_else(down)?.has(query.feature()) {
+        let needed = match &query {
+            AnyQuery::Browse(query) => query.feature().into(),
+            AnyQuery::Past(_) => Capability::Past,
+        };
+        if !self.core.version(id).ok_or_else(down)?.supports(needed) {
             return Err(NotAsked::OlderRelease);
         }
         let token = self.take_token();
-        self.queue(id, &Frame { token, body: query }.encode(), None);
+        let frame = match query {
+            AnyQuery::Browse(body) => Frame { token, body }.encode(),
+            AnyQuery::Past(body) => past_wire::encode(&Frame { token, body }),
+        };
+        self.queue(id, &frame, None);
         Ok(token)
     }
 
-    pub(super) fn on_query_reply(&mut self, id: ReplicaId, Frame { token, body }: Frame<Reply>) {
+    pub(super) fn on_query_reply(&mut self, id: ReplicaId, token: u64, reply: AnyReply) {
         if let Some(replica) = self.replicas.get(&id)
             && let Some(caller) = self.queries.remove(&(replica.member.key, token))
         {
-            let _ = caller.send(Ok(body));
+            let _ = caller.send(Ok(reply));
         }
     }
 }

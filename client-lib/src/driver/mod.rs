@@ -44,7 +44,7 @@ use crate::socket::Sockets;
 use crate::status::DetailedStatus;
 use crate::stored_members::StoredMembers;
 use browsing::Queries;
-pub(crate) use browsing::{Browse, NotAsked};
+pub(crate) use browsing::{AnyQuery, AnyReply, Browse, NotAsked};
 use calls::Channels;
 pub(crate) use calls::{OrderCaller, PageRead, Read};
 pub(crate) use known::Known;
@@ -344,7 +344,12 @@ impl Driver {
                 Effect::Details(id, details) => {
                     self.replicas.entry(id).and_modify(|it| it.details = Some(*details));
                 }
-                Effect::QueryReply(id, frame) => self.on_query_reply(id, *frame),
+                Effect::QueryReply(id, frame) => {
+                    self.on_query_reply(id, frame.token, AnyReply::Browse(frame.body))
+                }
+                Effect::PastReply(id, frame) => {
+                    self.on_query_reply(id, frame.token, AnyReply::Past(frame.body))
+                }
                 Effect::Answer(id, answer) => self.on_survey_reply(id, answer),
             }
         }

@@ -57,7 +57,10 @@ fn descend<'a>(
 }
 
 /// The fields of an object, in order and with any repetitions.
-pub(super) fn of_object(json: &RawValue) -> serde_json::Result<Vec<(String, &RawValue)>> {
+///
+/// # Errors
+/// If the JSON is not an object.
+pub fn of_object(json: &RawValue) -> serde_json::Result<Vec<(String, &RawValue)>> {
     serde_json::Deserializer::from_str(json.get()).deserialize_map(Fields(Vec::new()))
 }
 

@@ -6,6 +6,7 @@
 //! [`state_trie`] is the digest of the whole state that replicas compare. A [`state_proof`] shows single rows of it
 //! to a client, among them the [`anchors`] of old blocks.
 //! A state that was fetched from peers enters the ledger through [`staging`]. [`history`] links the changes of each key.
+//! The [`past`] of a range of keys is derived from the blocks.
 //! The [`changelog`] has the recent changes of all keys by revision, and [`leases`] end keys whose holder is gone.
 //! A ledger that prunes its blocks keeps its [`own_snapshot`] in their place.
 //! [`snapshot_file`] saves a certified state, checks it, and makes a ledger of it.
@@ -23,6 +24,7 @@ pub mod ledger;
 pub mod memory_storage;
 pub mod overlay;
 pub mod own_snapshot;
+pub mod past;
 pub mod registry;
 pub mod sessions;
 pub mod snapshot_file;

@@ -5,11 +5,14 @@
 //! [`RowName`] which row it means, and the proof of any other row fails.
 
 use crate::common::epoch_chain::{ChainError, EpochChain};
+use crate::common::membership::ClientEntry;
 use crate::common::proven_header::ProvenHeader;
 use crate::common::types::{ClientId, Sequence};
 use crate::common::wire;
 use crate::execution::anchors::{self, Anchor};
+use crate::execution::governance::EventPrefixes;
 use crate::execution::ledger::StateAt;
+use crate::execution::registry::EVENT_PREFIXES;
 use crate::execution::registry::{client_key, deployed_key, former_client_key};
 use crate::execution::staging::TransferTarget;
 use crate::execution::state_trie::{self, ProofError, TrieProof};
@@ -102,7 +105,18 @@ impl RowProof {
     /// # Errors
     /// When the storage fails.
     pub fn read(state: &StateAt, name: &RowName) -> Result<Self, StorageError> {
-        let (table, key) = name.locate();
+        Self::read_at(state, name.locate())
+    }
+
+    /// Reads the row with the prefixes of all applications' events, which has no [`RowName`], and its proof.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn read_event_prefixes(state: &StateAt) -> Result<Self, StorageError> {
+        Self::read_at(state, (Table::Registry, EVENT_PREFIXES.to_vec()))
+    }
+
+    fn read_at(state: &StateAt, (table, key): (Table, Vec<u8>)) -> Result<Self, StorageError> {
         let value = state.tables.get(table, &key)?.map(ByteBuf::from);
         Ok(Self { value, nodes: state_trie::prove(&*state.trie, table, &key)? })
     }
@@ -116,7 +130,26 @@ impl RowProof {
         checkpoint: &ProvenHeader,
         name: &RowName,
     ) -> Result<Option<&[u8]>, ProofError> {
-        let (table, key) = name.locate();
+        self.verify_at(checkpoint, name.locate())
+    }
+
+    /// The prefixes of all applications' events in the state at this checkpoint.
+    ///
+    /// # Errors
+    /// If this is not the proof of that row in that state.
+    pub fn verify_event_prefixes(
+        &self,
+        checkpoint: &ProvenHeader,
+    ) -> Result<EventPrefixes, ProofError> {
+        let row = self.verify_at(checkpoint, (Table::Registry, EVENT_PREFIXES.to_vec()))?;
+        Ok(row.and_then(|it| wire::decode_stored(it).ok()).unwrap_or_default())
+    }
+
+    fn verify_at(
+        &self,
+        checkpoint: &ProvenHeader,
+        (table, key): (Table, Vec<u8>),
+    ) -> Result<Option<&[u8]>, ProofError> {
         let root = checkpoint.state_root().ok_or(ProofError::Root)?;
         let value = self.value.as_deref().map(Vec::as_slice);
         match self.nodes.verify(&root, table, &key, value) {
@@ -151,6 +184,16 @@ impl StateProof {
 }
 
 impl ProvenState {
+    /// The organization of a client or a former client, if one of its rows was proven.
+    #[must_use]
+    pub fn organization(&self, client: &ClientId) -> Option<String> {
+        let value = |name| self.row(&name)?.value.as_deref();
+        let entry =
+            value(RowName::Client(*client)).map(|it| wire::decode_stored::<ClientEntry>(it));
+        let former = || String::from_utf8(value(RowName::FormerClient(*client))?.clone()).ok();
+        entry.and_then(Result::ok).map(|it| it.organization).or_else(former)
+    }
+
     /// The checkpoint with its certificate.
     #[must_use]
     pub fn checkpoint(&self) -> &TransferTarget {

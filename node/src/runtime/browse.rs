@@ -2,31 +2,22 @@
 //! own: one query may read many blocks, and neither execution nor checkpoints may wait for that.
 
 use super::Shared;
-use super::inbox::{Inbox, Quota, Source};
+use super::queries::{ClientQuery, QueryQueue, Waiting};
 use crate::storage::RocksStorage;
-use crate::transport::{ClientEndpointHandle, ConnectionId};
+use crate::transport::ClientEndpointHandle;
 use bytes::Bytes;
 use conclave_consensus::agreement::evidence::EVIDENCE_BYTES_MAX;
 use conclave_consensus::clients::frames::browse_wire::{Frame, Query, Reply, Unavailable};
 use conclave_consensus::clients::server::browse_server::{BrowseServer, Served};
-use conclave_consensus::common::types::ClientId;
-use conclave_consensus::common::wire::CONTROL_BYTES_MAX;
+use conclave_consensus::common::wire::{CONTROL_BYTES_MAX, WireError};
 use conclave_consensus::execution::storage::StorageError;
 use conclave_consensus::host::Offence;
 use std::fs::File;
 use std::io::Read as _;
+use std::ops::ControlFlow;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-
-/// The share of each client in the queue. Clients take turns after each query.
-const QUOTA: Quota = Quota {
-    items: 32,
-    bytes: 2 * CONTROL_BYTES_MAX,
-    clients_items: 4096,
-    clients_bytes: 16 << 20,
-    turn_items: 1,
-};
 
 /// The indexer works for this long, and then pauses [`PAUSE_FACTOR`] times as long as it worked.
 const SLICE: Duration = Duration::from_millis(10);
@@ -38,44 +29,16 @@ const IDLE: Duration = Duration::from_secs(2);
 /// The indexer's pause after it could not read a block.
 const AFTER_ERROR: Duration = Duration::from_secs(3600);
 
-/// A query that waits.
-struct Waiting {
-    connection: ConnectionId,
-    client: ClientId,
-    frame: Frame<Query>,
-}
+/// The queries that wait.
+pub(crate) type BrowseQueue = QueryQueue<Query>;
 
-/// The queries that wait; shared by reference.
-pub(crate) struct BrowseQueue(Inbox<Waiting>);
-
-impl BrowseQueue {
-    pub(crate) fn new() -> Self {
-        Self(Inbox::new(QUOTA))
+impl ClientQuery for Query {
+    fn decode(frame: &[u8]) -> Result<Frame<Self>, WireError> {
+        Frame::decode(frame, CONTROL_BYTES_MAX)
     }
 
-    /// Queues a client's frame without waiting, and returns what to charge the client for at once.
-    pub(crate) fn push(
-        &self,
-        endpoint: &ClientEndpointHandle,
-        connection: ConnectionId,
-        client: ClientId,
-        bytes: &[u8],
-    ) -> Offence {
-        let Ok(frame) = Frame::<Query>::decode(bytes, CONTROL_BYTES_MAX) else {
-            return Offence::Forged;
-        };
-        let (token, waiting) = (frame.token, Waiting { connection, client, frame });
-        if self.0.push(Source::Client(client), bytes.len(), waiting).is_err() {
-            let busy = Frame { token, body: Reply::Unavailable(Unavailable::Busy) };
-            endpoint.reply(connection, Bytes::from(busy.encode()));
-            return Offence::Asked;
-        }
-        Offence::Read { operations: bytes.len(), result: 0 }
-    }
-
-    /// Ends the thread that serves the queries.
-    pub(crate) fn close(&self) {
-        self.0.close();
+    fn busy(token: u64) -> Vec<u8> {
+        Frame { token, body: Reply::Unavailable(Unavailable::Busy) }.encode()
     }
 }
 
@@ -91,9 +54,9 @@ pub(crate) struct BrowseThread {
 
 impl BrowseThread {
     pub(crate) fn run(mut self) {
-        let (mut due, mut taken) = (Instant::now(), Vec::new());
-        while self.queue.0.drain(due.saturating_duration_since(Instant::now()), 1, &mut taken) {
-            match taken.pop() {
+        let mut due = Instant::now();
+        while let ControlFlow::Continue(taken) = self.queue.take(due) {
+            match taken {
                 Some(waiting) => self.serve(waiting),
                 None => self.server.forget_block(),
             }
@@ -106,7 +69,7 @@ impl BrowseThread {
         }
     }
 
-    fn serve(&mut self, waiting: Waiting) {
+    fn serve(&mut self, waiting: Waiting<Query>) {
         let Waiting { connection, client, frame: Frame { token, body: query } } = waiting;
         if self.clients.client(connection).is_none() {
             return;

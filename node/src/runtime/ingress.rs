@@ -6,12 +6,14 @@ use super::browse::BrowseQueue;
 use super::executor_thread::Task;
 use super::feeds::FeedQueue;
 use super::inbox::{Inbox, Source};
+use super::past::PastQueue;
 use super::status_queue::StatusQueue;
 use crate::transport::{ClientEndpointHandle, ConnectionId};
 use bytes::Bytes;
 use conclave_consensus::clients::frames::browse_wire;
 use conclave_consensus::clients::frames::client_wire::NodeFrame;
 use conclave_consensus::clients::frames::feed_wire;
+use conclave_consensus::clients::frames::past_wire;
 use conclave_consensus::clients::frames::read_wire::{self, Answer};
 use conclave_consensus::clients::server::reads::{Read, Reads};
 use conclave_consensus::common::message::SignedRequest;
@@ -33,6 +35,7 @@ pub(crate) struct Ingress {
     pub ask_engine: Box<dyn Fn(ClientId, ReadToken) -> bool + Send + Sync>,
     pub status_queue: Arc<StatusQueue>,
     pub browse_queue: Arc<BrowseQueue>,
+    pub past_queue: Arc<PastQueue>,
     pub feeds: Arc<FeedQueue>,
     pub shared: Arc<Shared>,
 }
@@ -78,6 +81,10 @@ impl Ingress {
     ) {
         if browse_wire::is_in(frame) && endpoint.has(connection, Feature::Browsing) {
             let offence = self.browse_queue.push(endpoint, connection, client, frame);
+            return self.shared.abuse_budget.spend(&client, offence);
+        }
+        if past_wire::is_in(frame) && endpoint.supports(connection, Capability::Past) {
+            let offence = self.past_queue.push(endpoint, connection, client, frame);
             return self.shared.abuse_budget.spend(&client, offence);
         }
         if feed_wire::is_in(frame) && endpoint.has(connection, Feature::Coordination) {

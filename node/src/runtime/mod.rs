@@ -11,6 +11,7 @@
 //! | transfer    | fetches and serves state, older blocks | its queue, its pace|
 //! | status      | answers to clients' questions          | questions, its pace|
 //! | browse      | replies with blocks and histories      | queries, the disk  |
+//! | past        | the index of the past; replies from it | queries, its pace  |
 //! | scans       | reads long pages from snapshots        | its queue, the disk|
 //! | feeds       | pushes changes to watching clients     | blocks, its pace   |
 //! | home        | the members file                       | its pace, the ledger|
@@ -44,7 +45,9 @@ pub(crate) mod lease;
 pub(crate) mod ledger_report;
 pub(crate) mod members;
 pub(crate) mod own_proposals;
+pub(crate) mod past;
 pub(crate) mod peer_directory;
+mod queries;
 pub(crate) mod read_share;
 pub(crate) mod replica_thread;
 pub(crate) mod scans;

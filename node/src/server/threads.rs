@@ -5,7 +5,8 @@ use super::opening::Ports;
 use super::thread::Thread;
 use super::wiring::{
     LedgerFacts, background, browse_thread, executor_thread, home_thread, ingress, leadership,
-    replica_host, replica_thread, resume, share, start_journal, start_transfer, status_thread,
+    past_thread, replica_host, replica_thread, resume, share, start_journal, start_transfer,
+    status_thread,
 };
 use super::{Node, NodeError};
 use crate::journal::{Journal, JournalThread};
@@ -17,6 +18,7 @@ use crate::runtime::feeds::{FeedQueue, FeedThread};
 use crate::runtime::home::KnownMembers;
 use crate::runtime::home_queue::HomeHandle;
 use crate::runtime::inbox::{Inbox, Quota, Source, TURN_ITEMS};
+use crate::runtime::past::PastQueue;
 use crate::runtime::peer_directory::PeerDirectory;
 use crate::runtime::scans::{ScanQueue, ScanThread};
 use crate::runtime::status_queue::StatusQueue;
@@ -88,6 +90,7 @@ pub(super) struct Threads<M> {
     background: Thread<()>,
     status_queue: Thread<()>,
     browse: Thread<()>,
+    past: Thread<()>,
     scans: Thread<()>,
     feeds: Thread<()>,
     home: Thread<()>,
@@ -126,6 +129,7 @@ pub(super) struct Queues<M> {
     pub(super) background: Arc<Inbox<BackgroundTask>>,
     pub(super) reads: Arc<Reads<ConnectionId>>,
     pub(super) browse: Arc<BrowseQueue>,
+    pub(super) past: Arc<PastQueue>,
     pub(super) scans: Arc<ScanQueue>,
     pub(super) feeds: Arc<FeedQueue>,
     pub(super) home: HomeHandle,
@@ -139,6 +143,7 @@ impl<M> Queues<M> {
             background: Arc::new(Inbox::new(BACKGROUND_QUOTA)),
             reads: Arc::new(Reads::new(rand::random())),
             browse: Arc::new(BrowseQueue::new()),
+            past: Arc::new(PastQueue::new()),
             scans: Arc::new(ScanQueue::new()),
             feeds: Arc::new(FeedQueue::new()),
             home,
@@ -192,6 +197,7 @@ impl<M: Clone + Send + Sync + std::fmt::Debug + 'static> Threads<M> {
         let clients = start_clients(node, &transport, ports.clients, ingress, &endpoint)?;
         traffic.set(Some((mesh.clone(), clients.clone())));
         let journal = start_journal(node, journal, &replica_cell, failure)?;
+        let past = past_thread(&queues, &ledger, &executor, &clients, &shared)?;
         let background = background::<E>(node, &queues, ledger, &executor, &mesh, &shared)?;
         resume(&executor, &queues, failure)?;
         let status_thread = status_thread(&status_queue, &executor, &clients, &shared);
@@ -227,6 +233,8 @@ impl<M: Clone + Send + Sync + std::fmt::Debug + 'static> Threads<M> {
         )?;
         let queue = queues.browse.clone();
         let browse = Thread::spawn("browse", failure, move || queue.close(), move || browse.run())?;
+        let queue = queues.past.clone();
+        let past = Thread::spawn("past", failure, move || queue.close(), move || past.run())?;
         let scans = start_scans(&queues, &clients, &shared)?;
         let handle = queues.home.clone();
         let home = Thread::spawn("home", failure, move || handle.stop(), move || home.run())?;
@@ -248,6 +256,7 @@ impl<M: Clone + Send + Sync + std::fmt::Debug + 'static> Threads<M> {
             background,
             status_queue,
             browse,
+            past,
             scans,
             feeds,
             home,
@@ -297,6 +306,7 @@ impl<M: Clone + Send + Sync + std::fmt::Debug + 'static> Threads<M> {
         self.background.end()?;
         self.status_queue.end()?;
         self.browse.end()?;
+        self.past.end()?;
         self.scans.end()?;
         self.feeds.end()?;
         self.transport.stop();

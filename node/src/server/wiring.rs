@@ -24,6 +24,7 @@ use crate::runtime::lease::Lease;
 use crate::runtime::ledger_report::LedgerReport;
 use crate::runtime::members::Members;
 use crate::runtime::own_proposals::OwnProposals;
+use crate::runtime::past::PastThread;
 use crate::runtime::peer_directory::PeerDirectory;
 use crate::runtime::read_share::ReadShare;
 use crate::runtime::replica_thread::ReplicaThread;
@@ -44,6 +45,7 @@ use conclave_config::date;
 use conclave_consensus::agreement::engine::{Effect, Engine, EngineStatus, Input};
 use conclave_consensus::agreement::evidence::Accusation;
 use conclave_consensus::clients::server::browse_server::BrowseServer;
+use conclave_consensus::clients::server::past_server::PastServer;
 use conclave_consensus::common::epoch_chain::{EpochChain, MemberKeys};
 use conclave_consensus::common::epoch_ends::EpochEnds;
 use conclave_consensus::common::types::{ReplicaId, Timestamp};
@@ -81,6 +83,7 @@ pub(super) fn ingress<E: Engine + 'static>(
         }),
         status_queue: status_queue.clone(),
         browse_queue: queues.browse.clone(),
+        past_queue: queues.past.clone(),
         feeds: queues.feeds.clone(),
         shared: shared.clone(),
     }
@@ -114,6 +117,22 @@ pub(super) fn browse_thread<M>(
         shared: shared.clone(),
         clients: clients.clone(),
     })
+}
+
+pub(super) fn past_thread<M>(
+    queues: &Queues<M>,
+    ledger: &Arc<RocksStorage>,
+    executor: &Executor<RocksStorage, Machine>,
+    clients: &ClientEndpointHandle,
+    shared: &Arc<Shared>,
+) -> Result<PastThread, NodeError> {
+    let server = PastServer::open(executor.reader(), ledger.clone())?;
+    Ok(PastThread::new(
+        queues.past.clone(),
+        (server, ledger.clone()),
+        shared.clone(),
+        clients.clone(),
+    ))
 }
 
 pub(super) fn background<E: Engine>(

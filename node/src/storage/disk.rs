@@ -61,6 +61,11 @@ pub(crate) fn free_bytes(path: &Path) -> Option<u64> {
     Some(disk.f_bavail.saturating_mul(disk.f_frsize))
 }
 
+/// Whether less than a tenth of the disk that holds this path is free.
+pub(super) fn is_nine_tenths_full(path: &Path) -> bool {
+    rustix::fs::statvfs(path).is_ok_and(|disk| disk.f_bavail < disk.f_blocks / 10)
+}
+
 /// Says that the disk of this database does not answer, if a write has taken too long.
 pub(crate) fn does_not_answer(database: &str, took: Duration) -> Option<String> {
     (took > PATIENCE)

@@ -200,6 +200,11 @@ impl std::fmt::Debug for RocksStorage {
 }
 
 impl RocksStorage {
+    /// Whether less than a tenth of its disk is free.
+    pub(crate) fn is_nine_tenths_full(&self) -> bool {
+        disk::is_nine_tenths_full(&self.path)
+    }
+
     fn over(
         db: Database,
         kind: Kind,

@@ -25,6 +25,7 @@ pub mod epoch_follower;
 pub mod header_chain;
 pub mod header_claims;
 pub mod page_reader;
+pub mod past_tally;
 pub mod quorum_reader;
 mod read_tally;
 mod read_voters;

@@ -10,6 +10,7 @@
 //! | [`epoch_wire`]   | changes of members and limits                             |
 //! | [`seal_wire`]    | changes of the sealed prefixes                            |
 //! | [`browse_wire`]  | blocks, histories, evidence and proofs of rows            |
+//! | [`past_wire`]    | the rows and the changes of a range of keys in the past   |
 //! | [`introduction`] | the keys and the prefix that a newcomer's replica names   |
 
 pub mod browse_wire;
@@ -19,6 +20,7 @@ pub mod feed_wire;
 pub mod introduction;
 pub mod lease_timers;
 pub mod page_wire;
+pub mod past_wire;
 pub mod read_batch;
 pub mod read_wire;
 pub mod seal_wire;

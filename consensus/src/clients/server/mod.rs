@@ -5,4 +5,5 @@
 
 pub mod browse_server;
 pub mod page_server;
+pub mod past_server;
 pub mod reads;

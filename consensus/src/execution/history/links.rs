@@ -1,5 +1,6 @@
 //! Writes and reads the links and the index of deletes.
 
+use super::escaping::{escaped, unescaped};
 use crate::common::types::Sequence;
 use crate::common::wire;
 use crate::execution::kv::Stored;
@@ -94,7 +95,9 @@ pub(crate) fn delete_below(
     height: Sequence,
 ) -> Result<Option<Sequence>, StorageError> {
     let row = storage.last(Table::Meta, Some(&delete_key(key, height)))?;
-    Ok(row.and_then(|(row, _)| row.strip_prefix(escaped(key).as_slice()).and_then(parse_height)))
+    Ok(row.and_then(|(row, _)| {
+        row.strip_prefix(escaped(DELETED, key).as_slice()).and_then(parse_height)
+    }))
 }
 
 /// The height of the block that a row of [`Table::Meta`] names, if that row belongs to the index of deletes.
@@ -107,8 +110,8 @@ pub(crate) fn next_deleted(
     storage: &impl Storage,
     from: &[u8],
 ) -> Result<Option<Vec<u8>>, StorageError> {
-    let row = storage.scan(Table::Meta, &escaped(from), Some(DELETED_END), 1)?.pop();
-    Ok(row.map(|(row, _)| unescaped(&row)))
+    let row = storage.scan(Table::Meta, &escaped(DELETED, from), Some(DELETED_END), 1)?.pop();
+    Ok(row.map(|(row, _)| unescaped(DELETED, &row)))
 }
 
 /// Adds to `write` the removal of the deletes below `floor` among the next `rows_max` rows of the index, from the row
@@ -139,31 +142,7 @@ fn derived_key(key: &[u8], height: Sequence) -> Vec<u8> {
 }
 
 fn delete_key(key: &[u8], height: Sequence) -> Vec<u8> {
-    let mut row = escaped(key);
+    let mut row = escaped(DELETED, key);
     row.extend_from_slice(&height_key(height));
     row
-}
-
-fn escaped(key: &[u8]) -> Vec<u8> {
-    let mut row = Vec::with_capacity(DELETED.len() + key.len() + 10);
-    row.extend_from_slice(DELETED);
-    for byte in key {
-        row.push(*byte);
-        if *byte == 0 {
-            row.push(1);
-        }
-    }
-    row.extend_from_slice(&[0, 0]);
-    row
-}
-
-fn unescaped(row: &[u8]) -> Vec<u8> {
-    let mut key = Vec::new();
-    let mut bytes = row.iter().skip(DELETED.len());
-    while let Some(byte) = bytes.next()
-        && (*byte != 0 || bytes.next() == Some(&1))
-    {
-        key.push(*byte);
-    }
-    key
 }

@@ -19,6 +19,7 @@
 //! Heights are big endian. An escaped key has the byte 1 after each zero and ends with two zeros, so that the rows of
 //! one key lie together and keys keep their order.
 
+pub(crate) mod escaping;
 mod indexer;
 mod links;
 

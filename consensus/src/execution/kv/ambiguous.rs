@@ -25,7 +25,8 @@ pub(super) fn lower_revisions(height: Sequence, transactions: &mut [Finished<'_>
     let mut later: BTreeMap<Vec<u8>, bool> = BTreeMap::new();
     for finished in transactions[first..].iter_mut().rev() {
         // A call reports revisions, which are never ambiguous, but its writes count.
-        for (key, change) in of_tagged(finished.operations, finished.result).unwrap_or_default() {
+        let effects = of_tagged(finished.operations, finished.result).unwrap_or_default();
+        for (key, change) in effects.changes {
             *later.entry(key).or_default() |= change == KeyChange::Delete;
         }
         let (Ok(transaction), Ok(Answer::Done { succeeded, mut results })) = (

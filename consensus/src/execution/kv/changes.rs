@@ -1,6 +1,8 @@
 //! Derives from a request and its result which keys it changed, without the state.
 
-use super::call::{Call, Op, OpResult, PutResult, Reply, Response};
+use super::call::{
+    Call, LeaseId, LeaseResponse, Op, OpResult, PutLease, PutResult, Reply, Response,
+};
 use super::{Answer, Implied, Operation, OperationResult, Transaction};
 use crate::common::message::SignedRequest;
 use crate::common::outcome::Outcome;
@@ -39,16 +41,37 @@ impl KeyChange {
     }
 }
 
+/// What a request did to the store.
+#[derive(Default)]
+pub(crate) struct Effects {
+    pub(crate) changes: Vec<(Vec<u8>, KeyChange)>,
+    /// The lease that each of the first changes names. The others name none.
+    pub(crate) leases: Vec<PutLease>,
+    /// The leases that a replica's vote has ended.
+    pub(crate) expired: Vec<LeaseId>,
+}
+
+impl From<Vec<(Vec<u8>, KeyChange)>> for Effects {
+    fn from(changes: Vec<(Vec<u8>, KeyChange)>) -> Self {
+        Self { changes, ..Self::default() }
+    }
+}
+
 /// The keys that a request changed, in the order of its operations. `result` is the encoding of its [`Outcome`].
 /// A request that was refused, repeated or does not concern the store changed none.
 #[must_use]
 pub fn changes(request: &SignedRequest, result: &[u8]) -> Vec<(Vec<u8>, KeyChange)> {
+    effects(request, result).changes
+}
+
+/// As [`changes`], with what the request did to leases.
+pub(crate) fn effects(request: &SignedRequest, result: &[u8]) -> Effects {
     let (Some(operations), Ok(Outcome::Executed(answer))) =
         (request.operations(), wire::decode(result, wire::FRAME_BYTES_MAX))
     else {
-        return Vec::new();
+        return Effects::default();
     };
-    of_tagged(operations, &answer).unwrap_or_else(|| of_transaction(operations, &answer))
+    of_tagged(operations, &answer).unwrap_or_else(|| of_transaction(operations, &answer).into())
 }
 
 /// As [`changes`], for one key.
@@ -78,10 +101,10 @@ fn of_transaction(operations: &[u8], answer: &[u8]) -> Vec<(Vec<u8>, KeyChange)>
 }
 
 /// The changes of a request that is not a transaction; `None` if its result tells of none.
-pub(super) fn of_tagged(operations: &[u8], answer: &[u8]) -> Option<Vec<(Vec<u8>, KeyChange)>> {
+pub(super) fn of_tagged(operations: &[u8], answer: &[u8]) -> Option<Effects> {
     of_call(operations, answer)
-        .or_else(|| of_application(answer))
-        .or_else(|| of_recovery(operations, answer))
+        .or_else(|| of_application(answer).map(Effects::from))
+        .or_else(|| of_recovery(operations, answer).map(Effects::from))
 }
 
 /// The keys that a part of a recovery created.
@@ -110,20 +133,25 @@ fn of_application(answer: &[u8]) -> Option<Vec<(Vec<u8>, KeyChange)>> {
 
 /// The changes of a request whose result begins with [`Implied`] changes. Such a request changes a key at most once, so
 /// its puts come first here and its deletes after them.
-fn of_call(operations: &[u8], answer: &[u8]) -> Option<Vec<(Vec<u8>, KeyChange)>> {
+fn of_call(operations: &[u8], answer: &[u8]) -> Option<Effects> {
     let Implied { removed, kept } = Implied::of(answer)?;
-    let mut changes = Vec::new();
-    if let (Ok(Call::Op(op)), Ok(Ok(Reply { response: Response::Op(result), .. }))) =
-        (Call::decode(operations), Reply::decode(answer))
-    {
-        let mut kept = kept.into_iter().map(ByteBuf::into_vec);
-        for ran in op.ran(&result) {
-            if let (Op::Put(put), OpResult::Put(PutResult { version, .. })) = ran {
-                let value = put.value.clone().or_else(|| kept.next()).unwrap_or_default();
-                changes.push((put.key.clone(), KeyChange::Put { version: *version, value }));
+    let mut effects = Effects::default();
+    match (Call::decode(operations), Reply::decode(answer)) {
+        (Ok(Call::Op(op)), Ok(Ok(Reply { response: Response::Op(result), .. }))) => {
+            let mut kept = kept.into_iter().map(ByteBuf::into_vec);
+            for ran in op.ran(&result) {
+                if let (Op::Put(put), &OpResult::Put(PutResult { version, .. })) = ran {
+                    let value = put.value.clone().or_else(|| kept.next()).unwrap_or_default();
+                    effects.changes.push((put.key.clone(), KeyChange::Put { version, value }));
+                    effects.leases.push(put.lease);
+                }
             }
         }
+        (_, Ok(Ok(Reply { response: Response::Lease(LeaseResponse::Ended(leases)), .. }))) => {
+            effects.expired = leases;
+        }
+        _ => {}
     }
-    changes.extend(removed.into_iter().map(|key| (key.into_vec(), KeyChange::Delete)));
-    Some(changes)
+    effects.changes.extend(removed.into_iter().map(|key| (key.into_vec(), KeyChange::Delete)));
+    Some(effects)
 }

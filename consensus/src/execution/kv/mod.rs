@@ -27,6 +27,7 @@ pub(crate) use budget::BlockBudgets;
 pub use budget::{BlockBudget, Budget, is_refused_by_full_block};
 pub use build::prefix_end;
 pub use calls::{CallContext, Stop, execute_call};
+pub(crate) use changes::{Effects, effects};
 pub use changes::{KeyChange, changes, changes_of};
 pub use implied::Implied;
 pub use revisions::Revisions;

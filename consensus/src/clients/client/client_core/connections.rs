@@ -8,6 +8,7 @@ use crate::clients::frames::browse_wire::{self, Frame, Reply};
 use crate::clients::frames::client_wire::{ClientFrame, NodeFrame, StatusDetails};
 use crate::clients::frames::epoch_wire::{self, Announcement};
 use crate::clients::frames::feed_wire::{self, Report};
+use crate::clients::frames::past_wire;
 use crate::clients::frames::read_wire;
 use crate::clients::frames::seal_wire::{self, SealAnnouncement};
 use crate::common::in_flight::{InFlight, Payload};
@@ -159,6 +160,9 @@ impl<C: Callers> ClientCore<C> {
             } else {
                 self.effects.push_back(Effect::QueryReply(from, Box::new(frame)));
             }
+        } else if past_wire::is_in(bytes) {
+            let frame = past_wire::decode(bytes, FRAME_BYTES_MAX)?;
+            self.effects.push_back(Effect::PastReply(from, Box::new(frame)));
         } else if feed_wire::is_in(bytes) {
             self.watches.on_report(from, Report::decode(bytes)?, now_ms);
         } else if epoch_wire::is_in(bytes) {

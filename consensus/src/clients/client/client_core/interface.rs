@@ -9,6 +9,7 @@ use crate::clients::client::quorum_reader::Agreed;
 use crate::clients::client::watch;
 use crate::clients::frames::browse_wire::{Frame, Reply};
 use crate::clients::frames::client_wire::{NodeStatus, StatusDetails};
+use crate::clients::frames::past_wire;
 use crate::clients::frames::read_wire::Answer;
 use crate::common::epoch_chain::{EpochChain, EpochLink, MemberKeys};
 use crate::common::in_flight::Transmission;
@@ -167,6 +168,8 @@ pub enum Effect<C: Callers> {
     Details(ReplicaId, Box<StatusDetails>),
     /// The reply to the driver's own query.
     QueryReply(ReplicaId, Box<Frame<Reply>>),
+    /// The reply to the driver's own query about the past.
+    PastReply(ReplicaId, Box<Frame<past_wire::Reply>>),
     /// The reply to the driver's own read.
     Answer(ReplicaId, Answer),
 }

@@ -1,0 +1,249 @@
+//! Reads the rows of a range of keys after any archived block, and its changes in a period.
+
+use crate::error::{ArchiveError, Cause};
+use crate::reading::{Archive, Listed};
+use crate::segment::ProvenSegment;
+use conclave_consensus::common::membership::Genesis;
+use conclave_consensus::common::message::BlockHeader;
+use conclave_consensus::common::types::{Sequence, Timestamp};
+use conclave_consensus::execution::kv::Row;
+use conclave_consensus::execution::kv::call::KeyRange;
+use conclave_consensus::execution::past::{
+    Change, Changed, Latest, Page, Place, Selection, changes_in,
+};
+use conclave_consensus::execution::snapshot_file::{self, Part};
+use conclave_consensus::execution::storage::{StorageError, Table};
+use conclave_crypto::Digest;
+use std::convert::Infallible;
+use std::io::BufReader;
+
+/// The most memory for the keys that have changed since the snapshot.
+const LATEST_BYTES_MAX: usize = 4 << 30;
+
+/// A page is passed on once it has this size.
+const PAGE_BYTES: usize = 1 << 20;
+
+/// Gathers changes into pages.
+struct Pager<'a> {
+    page: Page,
+    bytes: usize,
+    sink: &'a mut dyn FnMut(Page) -> bool,
+    is_wanted: bool,
+}
+
+impl Archive {
+    /// The proven header of a block.
+    ///
+    /// # Errors
+    /// As [`Self::segment_with`].
+    pub fn header(&mut self, height: Sequence) -> Result<BlockHeader, ArchiveError> {
+        let segment = self.segment_with(height)?;
+        Ok(segment.block(height).expect("the segment has it").header.clone())
+    }
+
+    /// The last block that is earlier than this time, if the ledger has one, and the next block.
+    ///
+    /// # Errors
+    /// If the archive does not have both.
+    pub fn around(
+        &mut self,
+        time: Timestamp,
+    ) -> Result<(Option<BlockHeader>, BlockHeader), ArchiveError> {
+        let last = self.claimed_height()?.unwrap_or(self.first_block());
+        let (mut low, mut high) = (self.first_block(), last);
+        let (mut before, mut after) = (None::<BlockHeader>, None::<BlockHeader>);
+        while low <= high {
+            let segment = self.segment_with(Sequence(low.0.midpoint(high.0)))?;
+            let blocks = segment.blocks();
+            let (earlier, later) =
+                blocks.split_at(blocks.partition_point(|it| it.header.timestamp < time));
+            if let Some(block) = earlier.last() {
+                (low, before) = (block.header.height.next(), Some(block.header.clone()));
+            }
+            if let Some(block) = later.first() {
+                (high, after) = (block.header.height.minus(1), Some(block.header.clone()));
+            }
+        }
+        let beyond = |side: &str, block: &BlockHeader| {
+            let (its, wanted) =
+                (conclave_config::date(block.timestamp), conclave_config::date(time));
+            Cause::Gap.because(format!(
+                "the archive {side} with block {} of {its}, so it does not cover {wanted}",
+                block.height
+            ))
+        };
+        match (before, after) {
+            (Some(before), None) => Err(beyond("ends", &before)),
+            (None, Some(after)) if after.height > Sequence(1) => Err(beyond("begins", &after)),
+            (before, Some(after)) if before.as_ref().is_none_or(|it| it.hash() == after.parent) => {
+                Ok((before, after))
+            }
+            _ => Err(Cause::Fork.because("the archive's segments are of different histories")),
+        }
+    }
+
+    /// Passes all pages of a selection to `sink`, until that returns false. Rows are proven only once this has succeeded, and
+    /// those that no block has changed since the snapshot have no origin.
+    ///
+    /// # Errors
+    /// If the archive lacks a block or a state that the selection needs, or one of them is not proven.
+    pub fn past(
+        &mut self,
+        genesis: &Genesis,
+        selection: &Selection,
+        sink: &mut dyn FnMut(Page) -> bool,
+    ) -> Result<(), ArchiveError> {
+        let mut pager = Pager { page: Page::default(), bytes: 0, sink, is_wanted: true };
+        match selection {
+            Selection::Rows { keys, at } => self.rows(genesis, keys, *at, &mut pager)?,
+            Selection::Period { keys, from, through } => {
+                let first = from.position.height.max(Sequence(1));
+                self.scan(genesis, keys, (first, *through), &mut |changed| {
+                    let start = Place { position: changed.position, step: 0 };
+                    if !changed.unlisted.is_empty() && start >= *from {
+                        pager.page.full_votes.push(changed.position);
+                    }
+                    changed
+                        .changes
+                        .into_iter()
+                        .filter(|it| it.place >= *from)
+                        .for_each(|it| pager.push(it));
+                    pager.check()
+                })?;
+            }
+        }
+        pager.flush();
+        Ok(())
+    }
+
+    fn rows(
+        &mut self,
+        genesis: &Genesis,
+        keys: &KeyRange,
+        at: Sequence,
+        pager: &mut Pager<'_>,
+    ) -> Result<(), ArchiveError> {
+        let first = self.first_block();
+        let snapshot =
+            self.snapshots()?.into_iter().rfind(|it| it.height <= at && it.height.next() >= first);
+        if snapshot.is_none() && first > Sequence(1) {
+            return Err(Cause::Gap.because(format!(
+                "the archive begins with block {first}, and has no snapshot from there up to block {at}"
+            )));
+        }
+        let (base, mut latest) = (snapshot.map_or(Sequence(0), |it| it.height), Latest::default());
+        let parent = self.scan(genesis, keys, (base.next(), at), &mut |changed| {
+            latest.push(changed);
+            (latest.bytes() <= LATEST_BYTES_MAX).then_some(()).ok_or_else(|| {
+                Cause::Settings.because(format!(
+                    "the keys that have changed since block {base} take more than 4 GiB of memory; read narrower prefixes"
+                ))
+            })
+        })?;
+        if let Some(listed) = snapshot {
+            let parent = parent.map_or_else(|| self.header(at).map(|it| it.hash()), Ok)?;
+            self.merge(genesis, (listed, parent), keys, &mut latest, pager)?;
+        }
+        latest.finish(&mut |change| pager.push(change));
+        Ok(())
+    }
+
+    /// Reads the snapshot of the block with this hash.
+    fn merge(
+        &self,
+        genesis: &Genesis,
+        (listed, hash): (Listed, Digest),
+        keys: &KeyRange,
+        latest: &mut Latest,
+        pager: &mut Pager<'_>,
+    ) -> Result<(), ArchiveError> {
+        let (name, bytes) = self.snapshot(listed);
+        let (input, secret) =
+            (BufReader::with_capacity(1 << 20, bytes), Digest::from_bytes(rand::random()));
+        let read = snapshot_file::read_against(
+            input,
+            genesis,
+            self.members().clone(),
+            &secret,
+            &mut |part| {
+                if let Part::Row(Table::Store, key, row) = part
+                    && keys.contains(key)
+                {
+                    latest.merge(key, &Row::parse(row)?, &mut |change| pager.push(change));
+                }
+                pager.check().map_err(|it| StorageError {
+                    operation: "read",
+                    location: name.clone(),
+                    reason: it.to_string(),
+                })
+            },
+        );
+        if read.map_err(|error| ArchiveError::of_snapshot(&name, error))?.target.header.hash()
+            != hash
+        {
+            return Err(Cause::Fork.because(format!(
+                "{name} is not the state of the archive's block {}",
+                listed.height
+            )));
+        }
+        Ok(())
+    }
+
+    /// Passes on what each request of these blocks did to the keys. Returns the parent of the first block, if there is any block.
+    fn scan(
+        &mut self,
+        genesis: &Genesis,
+        keys: &KeyRange,
+        (first, last): (Sequence, Sequence),
+        sink: &mut dyn FnMut(Changed) -> Result<(), ArchiveError>,
+    ) -> Result<Option<Digest>, ArchiveError> {
+        let (mut next, mut parent, mut hash) = (first, None, None);
+        while next <= last {
+            let segment =
+                if hash.is_some() { self.segment(next)? } else { self.segment_with(next)? };
+            segment.check_parent(hash)?;
+            for block in
+                segment.blocks().iter().filter(|it| (next..=last).contains(&it.header.height))
+            {
+                parent.get_or_insert(block.header.parent);
+                for mut changed in changes_in(block, keys, |_| true) {
+                    changed
+                        .changes
+                        .iter_mut()
+                        .for_each(|change| attribute(change, &segment, genesis));
+                    sink(changed)?;
+                }
+            }
+            (next, hash) = (segment.last().height.next(), Some(segment.last().hash()));
+        }
+        Ok(parent)
+    }
+}
+
+fn attribute(change: &mut Change, segment: &ProvenSegment, genesis: &Genesis) {
+    let Ok(()) = change.attribute::<Infallible>(&segment.events, |client| {
+        let founding = || {
+            genesis.clients.iter().find(|it| it.key == *client).map(|it| it.organization.clone())
+        };
+        Ok(segment.state.organization(client).or_else(founding))
+    });
+}
+
+impl Pager<'_> {
+    fn push(&mut self, change: Change) {
+        self.bytes += change.bytes();
+        self.page.changes.push(change);
+        if self.bytes >= PAGE_BYTES {
+            self.flush();
+        }
+    }
+
+    fn flush(&mut self) {
+        let page = std::mem::take(&mut self.page);
+        (self.is_wanted, self.bytes) = (self.is_wanted && (self.sink)(page), 0);
+    }
+
+    fn check(&self) -> Result<(), ArchiveError> {
+        self.is_wanted.then_some(()).ok_or_else(|| Cause::Stopped.because("the reader has gone"))
+    }
+}

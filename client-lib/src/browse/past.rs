@@ -1,0 +1,131 @@
+//! Fetches the rows of a range of keys after any block, and its changes in a period, one page at a time.
+
+use conclave_consensus::clients::client::past_tally::{AgreedPage, PastTally};
+use conclave_consensus::clients::frames::past_wire::{Query, Reply};
+use conclave_consensus::common::membership::Member;
+use conclave_consensus::execution::past::{Cause, Page, Selection};
+use std::time::Duration;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use super::asking::{NoReply, ask_past};
+use super::{BrowseError, Browser, Mark};
+
+/// A page is much work, so at first only as many replicas are asked as have to agree. The others follow after this time.
+const HEDGE: Duration = Duration::from_secs(2);
+
+impl Browser {
+    /// The first page of a selection, with at most `limit` changes. [`Selection::rest`] goes on from it. Where replicas may lie,
+    /// f+1 voters agree on it, unless the client reads from an observer.
+    ///
+    /// # Errors
+    /// If too few replicas have all of it. A page never lacks a change.
+    pub async fn past(&mut self, selection: &Selection, limit: u32) -> Result<Page, BrowseError> {
+        let mut agreed = self.agreed_page(selection, limit).await;
+        // A long listing may outlast the members with which it began.
+        if agreed.is_none() && self.follow_members().await? {
+            agreed = self.agreed_page(selection, limit).await;
+        }
+        let Some(AgreedPage { mut page, witnesses, dissenters, .. }) = agreed else {
+            return Err(self.past_unavailable(&match selection {
+                Selection::Rows { at, .. } => format!("the keys as of block {at}"),
+                Selection::Period { from, through, .. } => {
+                    format!("the changes of blocks {} to {through}", from.position.height)
+                }
+            }));
+        };
+        self.replicas.sort_by_key(|replica| !witnesses.contains(replica));
+        for replica in dissenters {
+            self.pass_over(&replica, NoReply::Wrong("left out or invented a change".to_owned()));
+        }
+        // Before cluster version 2, only the genesis lists the clients.
+        for origin in page.changes.iter_mut().filter_map(|change| change.origin.as_mut()) {
+            if origin.organization.is_none() && origin.cause == Cause::Write {
+                let known = self.organizations.get(&origin.signer).cloned().flatten();
+                origin.organization = known.map(|(name, _)| name);
+            }
+        }
+        Ok(page)
+    }
+
+    /// How certain the pages of [`Self::past`] are.
+    #[must_use]
+    pub fn mark_of_past(&self) -> Mark {
+        if self.takes_one_word() { Mark::Reported } else { Mark::Agreed }
+    }
+
+    /// Whether replicas do not lie, or the user has chosen to trust an observer.
+    pub(super) fn takes_one_word(&self) -> bool {
+        !self.replicas_may_lie() || self.client.observes()
+    }
+
+    async fn agreed_page(&mut self, selection: &Selection, limit: u32) -> Option<AgreedPage> {
+        let members = self.chain.members();
+        let needed = if self.takes_one_word() { 1 } else { members.sizes().f_plus_one() };
+        let mut unasked = self.voters();
+        unasked.sort_by_key(|it| (!self.is_own(it), !members.contains(it)));
+        let (mut tally, mut replies) = (PastTally::new(selection), JoinSet::new());
+        let mut count = needed;
+        self.failures.clear();
+        loop {
+            for replica in unasked.drain(..count.min(unasked.len())) {
+                let (client, selection) = (self.client.clone(), selection.clone());
+                replies.spawn(async move {
+                    let reply = ask_past(&client, &replica, Query::Page { selection, limit }).await;
+                    (replica, reply)
+                });
+            }
+            count = usize::MAX;
+            let Ok(joined) = timeout(HEDGE, replies.join_next()).await else { continue };
+            let (replica, reply) = joined?.ok()?;
+            let counted = reply.and_then(|reply| {
+                let Reply::Page(page) = reply else { return Err(NoReply::unfitting()) };
+                let is_possible = page.changes.len() <= limit.max(1) as usize
+                    && tally.count(replica.clone(), page);
+                is_possible.then_some(()).ok_or_else(NoReply::unfitting)
+            });
+            match counted {
+                Ok(()) if !replies.is_empty() => count = 0,
+                Ok(()) => {}
+                Err(why) => self.pass_over(&replica, why),
+            }
+            let voters = tally.heard().filter(|it| self.chain.members().contains(it)).count();
+            let is_final = voters + 1 >= 2 * needed || (replies.is_empty() && unasked.is_empty());
+            let are_enough =
+                |it: &[Member]| self.takes_one_word() || self.agreement(it.iter()).is_some();
+            if let Some(agreed) = tally.agreed(are_enough, is_final) {
+                return Some(agreed);
+            }
+        }
+    }
+
+    /// The error after too few replicas have given a part of the past. It says who else may have that.
+    pub(super) fn past_unavailable(&self, what: &str) -> BrowseError {
+        let has = |test: fn(&NoReply) -> bool| self.failures.values().any(test);
+        let first = if has(|why| matches!(why, NoReply::OlderRelease)) {
+            "upgrade the replicas, or "
+        } else if has(|why| matches!(why, NoReply::Indexing(..))) {
+            "try again later or with a longer --timeout, or "
+        } else {
+            ""
+        };
+        let reasons = if self.failures.is_empty() {
+            "the replicas disagree".to_owned()
+        } else {
+            self.reasons()
+        };
+        let observer = if self.client.observes() {
+            ""
+        } else {
+            " or an observer that has all blocks (--observer ID)"
+        };
+        let message = format!(
+            "cannot fetch {what}: {reasons}; {first}read an archive (--archive URL){observer}"
+        );
+        if self.is_hopeless() {
+            BrowseError::NotFound(message)
+        } else {
+            BrowseError::Unavailable(message)
+        }
+    }
+}
