@@ -4,7 +4,7 @@
 
 use serde_json::{Map, Value};
 
-use crate::sheet::{DECRYPTED, INCOMPLETE};
+use crate::sheet::{BLOCK, DECRYPTED, INCOMPLETE};
 
 /// Whether this is a whole row or line of an export. Importing it would replace a value by its rendering.
 #[must_use]
@@ -21,7 +21,13 @@ pub fn is_export(value: &[u8]) -> bool {
         });
     let is_line = row.contains_key("mod_revision");
     let is_row = row.values().all(Value::is_string) && starts_with_key(value);
-    row.contains_key(INCOMPLETE) || (has_counters && row.contains_key("key") && (is_line || is_row))
+    let has_all = |names: &[&str]| names.iter().all(|it| row.contains_key(*it));
+    let is_of_the_past = has_all(&[BLOCK])
+        || has_all(&["mod_revision", "written"])
+        || has_all(&["deleted", "height", "index", "timestamp_ms"]);
+    row.contains_key(INCOMPLETE)
+        || is_of_the_past
+        || (has_counters && row.contains_key("key") && (is_line || is_row))
 }
 
 /// Whether it has the text that an export writes in place of a sealed value.
@@ -66,6 +72,9 @@ mod tests {
             (r#"{"key":"a","zip":"'01067","version":"1","revision":"2"}"#, true),
             (r#"{"KEY":"a","VERSION":"3,0","REVISION":"40,0","my sum":""}"#, true),
             (r#"{"id":"a","$Incomplete":""}"#, true),
+            (r#"{"key":"a","version":"1","$Block":"7"}"#, true),
+            (r#"{"key":"a","mod_revision":2,"value":"1","version":1,"written":null}"#, true),
+            (r#"{"deleted":true,"height":2,"index":0,"key":"a","timestamp_ms":1}"#, true),
             (r#"{"key":"a","mod_revision":2,"revision":2,"value":"1","version":1}"#, true),
             (r#"{"key":"a","version":"1","revision":"1"}"#, false),
             (r#"{"key":"a","version":"1.2","revision":"3"}"#, false),

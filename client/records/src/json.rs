@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read};
 
 use super::etcd;
+use super::exported::is_export;
 use super::record::{
     FirstReleaseForm, ParsedRecord, RECORD_BYTES_MAX, Record, RecordError, too_long,
 };
@@ -306,6 +307,9 @@ struct JsonRecord<'a> {
     _height: Option<IgnoredAny>,
     #[serde(rename = "found")]
     _found: Option<IgnoredAny>,
+    /// The origin of a row of the past. `Some` even for `null`.
+    #[serde(borrow, default, deserialize_with = "raw")]
+    written: Option<&'a RawValue>,
     sealed: Option<bool>,
     readable: Option<bool>,
 }
@@ -380,6 +384,9 @@ fn found(line: u64, text: &str) -> Result<ParsedRecord, String> {
         if SavedSeal::parse(text.as_bytes()).is_some() {
             return "this file has sealed prefixes, which only `conclave propose recover` brings into another cluster".to_owned();
         }
+        if is_export(text.as_bytes()) && text.contains("\"deleted\"") {
+            return "this is a line of `conclave history`; to bring back an earlier state, import the .jsonl of `conclave export --at`".to_owned();
+        }
         let advice = if error.is_data() {
             "; to store each object whole, name the field with its key: --key FIELD"
         } else {
@@ -387,6 +394,11 @@ fn found(line: u64, text: &str) -> Result<ParsedRecord, String> {
         };
         expected(&format!("{}{advice}", syntax_error(&error, text)))
     })?;
+    if parsed.written.is_some() && parsed.mod_revision.is_none() {
+        return Err(expected(
+            "unknown field `written`; to store each object whole, name the field with its key: --key FIELD",
+        ));
+    }
     if parsed.readable == Some(false) {
         return Err(
             "this value is sealed, and the client that printed it could not decrypt it".into()

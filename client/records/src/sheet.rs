@@ -2,7 +2,6 @@
 
 use conclave_client_lib::text::to_base64;
 use conclave_consensus::clients::json_fields::{self, Lists};
-use conclave_consensus::execution::kv::call::Entry;
 use serde_json::value::RawValue;
 use std::collections::HashMap;
 use std::convert::identity;
@@ -30,6 +29,24 @@ pub(crate) const DECRYPTED: &str = "$decrypted";
 /// The column that says why a row lacks something of its value.
 pub(crate) const INCOMPLETE: &str = "$incomplete";
 
+/// The last columns of an export of the present.
+pub const PRESENT: &[&str] = &["version", "revision"];
+
+/// The last columns of a history. An export of the past lacks the first two.
+pub const HISTORY: &[&str] = &[
+    "$change",
+    "$event",
+    "version",
+    "$time",
+    "$organization",
+    "$client",
+    "$application",
+    BLOCK,
+    "$index",
+];
+
+pub(crate) const BLOCK: &str = "$block";
+
 /// An integer with a plus sign and more digits is taken for a telephone number.
 const SIGNED_DIGITS_MAX: usize = 6;
 
@@ -46,7 +63,8 @@ pub struct Columns {
 #[derive(Debug)]
 pub struct Sheet {
     rows: csv::Writer<File>,
-    /// Its columns, apart from `key`, `version` and `revision`.
+    last: &'static [&'static str],
+    /// Its columns, apart from `key` and the last ones.
     pub columns: Columns,
     /// The number of cells that were too long, and end with `…`.
     pub cut: u64,
@@ -76,8 +94,9 @@ impl Columns {
         let (mut cells, mut fits) = (Vec::new(), object.is_some() && json.as_bytes() == value);
         if let Some(object) = object {
             json_fields::visit(object, Lists::Whole, &mut |path, field| {
-                let is_taken = ["", "key", VALUE, DECRYPTED, INCOMPLETE, "version", "revision"]
-                    .contains(&path);
+                let is_taken = [&["", "key", VALUE, DECRYPTED, INCOMPLETE], PRESENT, HISTORY]
+                    .iter()
+                    .any(|names| names.contains(&path));
                 let name = if is_taken { &format!("{VALUE}.{path}") } else { path };
                 let has_column = self.places.contains_key(name)
                     || (self.names.len() < COLUMNS_MAX && name.len() <= NAME_BYTES_MAX);
@@ -107,10 +126,11 @@ impl Columns {
 }
 
 impl Sheet {
-    /// A sheet whose rows wait in this empty file.
+    /// A sheet that has these columns after the fields, and whose rows wait in this empty file.
     #[must_use]
-    pub fn new(spool: File) -> Self {
+    pub fn new(spool: File, last: &'static [&'static str]) -> Self {
         Self {
+            last,
             rows: csv::WriterBuilder::new().flexible(true).from_writer(spool),
             columns: Columns::default(),
             cut: 0,
@@ -119,16 +139,16 @@ impl Sheet {
         }
     }
 
-    /// Appends the row of an entry, with this in place of its value. `flaw` says what that lacks, if anything.
+    /// Appends the row of a key. `flaw` says what its value lacks, if anything, and `last` has a cell for each last column.
     pub fn push(
         &mut self,
-        entry: &Entry,
-        value: &[u8],
+        (key, value): (&[u8], Option<&[u8]>),
         is_decrypted: bool,
         flaw: Option<&str>,
+        mut last: Vec<String>,
     ) -> io::Result<()> {
         let irregular = self.columns.irregular;
-        let mut fields = self.columns.place(value, kept_as_text);
+        let mut fields = value.map(|it| self.columns.place(it, kept_as_text)).unwrap_or_default();
         let mut flaw =
             flaw.or((self.columns.irregular > irregular).then_some("field without a cell"));
         for field in fields.iter_mut().flatten() {
@@ -151,11 +171,10 @@ impl Sheet {
             self.incomplete += 1;
             self.columns.set(&mut fields, INCOMPLETE, flaw.to_owned());
         }
-        let mut key = kept_as_text(text(&entry.key));
-        self.cut += u64::from(make_fit(&mut key));
-        let first = [entry.version.to_string(), entry.mod_revision.to_string(), key];
+        last.push(kept_as_text(text(key)));
+        self.cut += last.iter_mut().map(|cell| u64::from(make_fit(cell))).sum::<u64>();
         Ok(self.rows.write_record(
-            first.into_iter().chain(fields.into_iter().map(Option::unwrap_or_default)),
+            last.into_iter().chain(fields.into_iter().map(Option::unwrap_or_default)),
         )?)
     }
 
@@ -171,7 +190,7 @@ impl Sheet {
             .from_writer(out);
         let names = self.columns.names.iter().map(String::as_str);
         let header = Vec::from_iter(
-            ["key"].into_iter().chain(names).chain(["version", "revision"]).map(inert),
+            ["key"].into_iter().chain(names).chain(self.last.iter().copied()).map(inert),
         );
         csv.write_record(&header).map_err(io_error)?;
         for row in csv::ReaderBuilder::new()
@@ -182,8 +201,13 @@ impl Sheet {
         {
             let row = row?;
             let empty = repeat_n(&[][..], header.len() - row.len());
-            csv.write_record(row.iter().skip(2).chain(empty).chain(row.iter().take(2)))
-                .map_err(io_error)?;
+            csv.write_record(
+                row.iter()
+                    .skip(self.last.len())
+                    .chain(empty)
+                    .chain(row.iter().take(self.last.len())),
+            )
+            .map_err(io_error)?;
         }
         csv.flush()
     }

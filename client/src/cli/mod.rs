@@ -33,6 +33,7 @@ mod help;
 pub mod import;
 mod keys;
 pub mod output;
+mod past;
 mod project;
 mod proofs;
 mod setup;

@@ -168,22 +168,28 @@ impl Table {
             })
             .map(|widest| widest.unwrap_or(0))
             .collect();
-        let mut text = String::new();
-        for (index, row) in self.rows.iter().enumerate() {
-            let mut line = String::new();
-            for (cell, width) in row.iter().zip(&widths) {
-                line.push_str(cell);
-                line.push_str(&" ".repeat(width.saturating_sub(length(cell)) + 2));
-            }
-            text.push_str(line.trim_end());
-            text.push('\n');
-            if index == 0 {
-                let rules: Vec<String> = widths.iter().map(|width| "-".repeat(*width)).collect();
-                text.push_str(&rules.join("  "));
-                text.push('\n');
-            }
+        let rows = self.rows[1..].iter().map(|row| Self::line(row, &widths));
+        Self::head(&self.rows[0], &widths) + &String::from_iter(rows)
+    }
+
+    /// The header and the rule of a table with these widths.
+    pub(super) fn head(titles: &[impl AsRef<str>], widths: &[usize]) -> String {
+        let rules: Vec<String> = widths.iter().map(|width| "-".repeat(*width)).collect();
+        Self::line(titles, widths) + &rules.join("  ") + "\n"
+    }
+
+    /// One row of a table with these widths.
+    pub(super) fn line(
+        cells: impl IntoIterator<Item = impl AsRef<str>>,
+        widths: &[usize],
+    ) -> String {
+        let mut line = String::new();
+        for (cell, width) in cells.into_iter().zip(widths) {
+            line.push_str(cell.as_ref());
+            line.push_str(&" ".repeat(width.saturating_sub(length(cell.as_ref())) + 2));
         }
-        text
+        line.truncate(line.trim_end().len());
+        line + "\n"
     }
 
     /// Prints the table to stdout.

@@ -1,5 +1,6 @@
 //! Code shared by all commands: the client's home, the timeout, the format of the output, and how a command ends.
 
+pub(super) mod archive_option;
 pub(crate) mod call_text;
 pub(crate) mod closed_prefixes;
 pub(crate) mod disclosing;

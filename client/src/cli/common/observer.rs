@@ -34,3 +34,12 @@ pub(crate) async fn connect_to_observer(common: &Common, id: ReplicaId) -> Resul
     })?;
     Ok(common.patient(Client::connect_to_observer(home, observer.member)?))
 }
+
+/// Connects to this observer, or else to the voters.
+pub(crate) async fn connect_or_observe(
+    common: &Common,
+    observer: Option<u16>,
+) -> Result<Client, Failure> {
+    let Some(id) = observer else { return common.connect() };
+    Ok(connect_to_observer(common, ReplicaId(id)).await?.with_consistency(Consistency::Stale))
+}

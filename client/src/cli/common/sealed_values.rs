@@ -2,6 +2,7 @@
 
 use conclave_client_lib::client::Client;
 use conclave_client_lib::sealing::Protection;
+use conclave_client_lib::text::insert_bytes;
 use conclave_consensus::clients::sealing::inputs::{OPENED, envelopes_in, has_opened};
 use conclave_consensus::execution::kv::HasEntries;
 use serde_json::{Map, Value};
@@ -28,6 +29,20 @@ pub(crate) fn fields(protection: Protection) -> Map<String, Value> {
     let fields = [("sealed", true), ("readable", protection == Protection::Readable)];
     let fields = fields.into_iter().filter(|_| protection != Protection::Plain);
     fields.map(|(name, value)| (name.to_owned(), value.into())).collect()
+}
+
+/// A key and its value, if it has one, with those fields and with the fields of `more`.
+pub(crate) fn object(
+    key: &[u8],
+    value: Option<&[u8]>,
+    protection: Protection,
+    more: Value,
+) -> Map<String, Value> {
+    let mut object = if let Value::Object(more) = more { more } else { Map::new() };
+    object.extend(fields(protection));
+    insert_bytes(&mut object, "key", key);
+    value.into_iter().for_each(|value| insert_bytes(&mut object, "value", value));
+    object
 }
 
 /// Adds those fields to the JSON of a read, which is one entry or has a list of `entries`.

@@ -46,8 +46,29 @@ pub(crate) struct Source {
 pub(crate) struct Inputs {
     /// The value as its writer has spelled it, if that had to be rewritten.
     pub(super) original: Option<String>,
-    pub(super) has_plaintext: bool,
+    pub(crate) has_plaintext: bool,
     pub(super) flaw: Option<Flaw>,
+}
+
+impl Decryption {
+    /// Words for the rows that have this flaw.
+    pub(crate) fn rows_with(&self, flaw: Flaw) -> String {
+        let why = match self {
+            Self { decrypt: false, .. } => "--decrypt was not given",
+            Self { only_seal, .. } if only_seal.is_empty() => "this home cannot decrypt them",
+            Self { .. } => "--only-seal excludes them or this home cannot decrypt them",
+        };
+        match flaw {
+            Flaw::SealedValue => format!("values that stay sealed, since {why}"),
+            Flaw::SealedInput => format!("rows with inputs that stay sealed, since {why}"),
+            Flaw::UnfitInput => {
+                "rows with inputs that stay sealed, since jsonb cannot hold their plaintext"
+                    .to_owned()
+            }
+            Flaw::ReplacedField => "rows in which a field was replaced or left out".to_owned(),
+            Flaw::MalformedJson => "values that begin like an object, but are not JSON".to_owned(),
+        }
+    }
 }
 
 impl Source {
@@ -56,9 +77,14 @@ impl Source {
         Self { client, prefix, decryption, opener, opened: Mutex::default() }
     }
 
+    /// The client that decrypts all that it can.
+    pub(crate) fn opener(&self) -> &Client {
+        &self.opener
+    }
+
     /// Refuses to decrypt with a key that cannot be read or under a seal that does not exist, since the copy would have
     /// envelopes in place of its values.
-    pub(super) async fn check_keys(&self) -> Result<(), Failure> {
+    pub(crate) async fn check_keys(&self) -> Result<(), Failure> {
         let Decryption { decrypt: true, only_seal } = &self.decryption else { return Ok(()) };
         if let Some(why) = self.opener.fault_of_keys().await {
             return Err(Failure::invalid(why));
@@ -80,25 +106,6 @@ impl Source {
             }
         }
         Ok(())
-    }
-
-    /// Words for the rows that have this flaw.
-    pub(super) fn rows_with(&self, flaw: Flaw) -> String {
-        let why = match &self.decryption {
-            Decryption { decrypt: false, .. } => "--decrypt was not given",
-            Decryption { only_seal, .. } if only_seal.is_empty() => "this home cannot decrypt them",
-            Decryption { .. } => "--only-seal excludes them or this home cannot decrypt them",
-        };
-        match flaw {
-            Flaw::SealedValue => format!("values that stay sealed, since {why}"),
-            Flaw::SealedInput => format!("rows with inputs that stay sealed, since {why}"),
-            Flaw::UnfitInput => {
-                "rows with inputs that stay sealed, since jsonb cannot hold their plaintext"
-                    .to_owned()
-            }
-            Flaw::ReplacedField => "rows in which a field was replaced or left out".to_owned(),
-            Flaw::MalformedJson => "values that begin like an object, but are not JSON".to_owned(),
-        }
     }
 
     /// Names the seals that were opened so far. A partner may have planted an envelope of a seal that it cannot read itself.

@@ -2,21 +2,20 @@
 
 use conclave_client_lib::CallFailure;
 use conclave_client_lib::sealing::Protection;
-use conclave_client_lib::text::{insert_bytes, thousands};
+use conclave_client_lib::text::thousands;
 use conclave_config::ExitCode;
-use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::kv::call::{CallError, Entry, Revision};
 use conclave_records::Layout;
-use conclave_records::sheet::{CELL_BYTES_MAX, COLUMNS_MAX, Sheet};
+use conclave_records::sheet::{CELL_BYTES_MAX, COLUMNS_MAX, PRESENT, Sheet};
 use serde::de::IgnoredAny;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufWriter, Seek as _, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::flaw::Flaw;
-use super::source::{Inputs, Source};
+use super::source::{Decryption, Inputs, Source};
 use crate::cli::common::sealed_values;
 use crate::cli::import::is_progress;
 use crate::cli::output::Failure;
@@ -24,13 +23,22 @@ use crate::cli::output::Failure;
 /// LibreOffice and Excel load no more rows below the header.
 const SHEET_ROWS_MAX: u64 = (1 << 20) - 1;
 
-/// A prefix as of one revision.
+/// The rows of a copy.
 pub(crate) struct Spool {
     rows: Rows,
-    pub(super) count: u64,
-    pub(super) revision: Revision,
+    directory: PathBuf,
+    pub(crate) count: u64,
     /// The number of rows with each flaw.
     flaws: BTreeMap<Flaw, u64>,
+}
+
+/// A key and its value, as far as that was decrypted.
+pub(crate) struct Copied<'a> {
+    pub(crate) key: &'a [u8],
+    /// `None` for a delete.
+    pub(crate) value: Option<&'a [u8]>,
+    pub(crate) protection: Protection,
+    pub(crate) inputs: &'a Inputs,
 }
 
 enum Rows {
@@ -39,51 +47,63 @@ enum Rows {
 }
 
 impl Spool {
-    /// Reads all keys into a file in `directory`. `progress` gets their number so far.
+    /// An empty file in `directory`. As CSV, it has these columns after the fields.
+    pub(crate) fn new(
+        layout: Layout,
+        last: &'static [&'static str],
+        directory: &Path,
+    ) -> Result<Self, Failure> {
+        let file = tempfile::tempfile_in(directory)
+            .map_err(|it| Failure::file("write into", directory, &it))?;
+        let rows = if layout == Layout::Csv {
+            Rows::Csv(Box::new(Sheet::new(file, last)))
+        } else {
+            Rows::Lines(BufWriter::new(file))
+        };
+        Ok(Self { rows, directory: directory.to_owned(), count: 0, flaws: BTreeMap::new() })
+    }
+
+    /// Reads all keys as of one revision, and returns it too. `progress` gets their number so far.
     pub(crate) async fn fill(
         source: &Source,
         revision: Option<Revision>,
         layout: Layout,
         directory: &Path,
         progress: impl Fn(u64),
-    ) -> Result<Self, Failure> {
-        let failed = |error| Failure::file("write into", directory, &error);
-        let file = tempfile::tempfile_in(directory).map_err(failed)?;
-        let rows = if layout == Layout::Csv {
-            Rows::Csv(Box::new(Sheet::new(file)))
-        } else {
-            Rows::Lines(BufWriter::new(file))
-        };
+    ) -> Result<(Self, Revision), Failure> {
+        let mut spool = Self::new(layout, PRESENT, directory)?;
         source.check_keys().await?;
         let mut pages = source.pages(revision);
         let first = pages.next().await?.expect("even an empty range has a page");
         // The list tells sealed values from those that only look so, and has to be newer than they are.
         source.client.seals().await?;
-        let mut spool = Self { rows, count: 0, revision: first.revision, flaws: BTreeMap::new() };
-        let mut next = Some(first);
+        let (revision, mut next) = (first.revision, Some(first));
         while let Some(paged) = next {
             let (mut entries, heights): (Vec<_>, Vec<_>) =
                 paged.page.entries.into_iter().map(|it| (it.entry, it.mod_height)).unzip();
             let inputs = source.open(&mut entries, |_| true).await?;
-            for ((entry, height), inputs) in entries.iter().zip(heights).zip(inputs) {
-                let protection = if inputs.has_plaintext {
-                    // This mark keeps `import` from publishing the plaintext.
-                    Protection::Readable
-                } else {
-                    source.client.protection(&entry.key, &entry.value, Some(entry.mod_revision))
-                };
-                spool.push((entry, height), protection, inputs).map_err(failed)?;
+            for ((entry, height), inputs) in entries.iter().zip(heights).zip(&inputs) {
+                let Entry { key, value, version, mod_revision, .. } = entry;
+                let protection = source.client.protection(key, value, Some(*mod_revision));
+                // By `mod_revision`, which `get` prints too, `import` knows that the key has its prefix already.
+                let fields = || json!({"version": version, "revision": mod_revision.0, "mod_revision": height.0});
+                let cells = || vec![version.to_string(), mod_revision.to_string()];
+                spool.push(
+                    Copied { key, value: Some(value), protection, inputs },
+                    cells,
+                    fields,
+                )?;
             }
             progress(spool.count);
             next = pages.next().await.map_err(overtaken)?;
         }
-        Ok(spool)
+        Ok((spool, revision))
     }
 
     /// Warnings for the reader of the export.
-    pub(crate) fn remarks(&self, source: &Source) -> Vec<String> {
+    pub(crate) fn remarks(&self, decryption: &Decryption) -> Vec<String> {
         let mut counted = Vec::from_iter(
-            self.flaws.iter().map(|(flaw, count)| (source.rows_with(*flaw), *count)),
+            self.flaws.iter().map(|(flaw, count)| (decryption.rows_with(*flaw), *count)),
         );
         if let Rows::Csv(sheet) = &self.rows {
             counted.extend([
@@ -102,7 +122,7 @@ impl Spool {
     }
 
     /// The number of rows that lack something of their value.
-    pub(super) fn incomplete(&self) -> u64 {
+    pub(crate) fn incomplete(&self) -> u64 {
         if let Rows::Csv(sheet) = &self.rows { sheet.incomplete } else { self.flaws.values().sum() }
     }
 
@@ -118,50 +138,48 @@ impl Spool {
         }
     }
 
-    fn push(
+    /// Appends a row, which has `cells` in its last columns or else the `fields` of an object.
+    pub(crate) fn push(
         &mut self,
-        (entry, mod_height): (&Entry, Sequence),
-        protection: Protection,
-        Inputs { original, flaw, .. }: Inputs,
-    ) -> io::Result<()> {
-        let mut flaw = (protection == Protection::Unreadable).then_some(Flaw::SealedValue).or(flaw);
-        match &mut self.rows {
+        Copied { key, value, protection, inputs }: Copied<'_>,
+        cells: impl FnOnce() -> Vec<String>,
+        fields: impl FnOnce() -> Value,
+    ) -> Result<(), Failure> {
+        // This mark keeps `import` from publishing the plaintext.
+        let protection = if inputs.has_plaintext { Protection::Readable } else { protection };
+        let mut flaw =
+            (protection == Protection::Unreadable).then_some(Flaw::SealedValue).or(inputs.flaw);
+        let written = match &mut self.rows {
             // Its fields would become columns, and its numbers part of sums.
-            Rows::Csv(_) if is_progress(&entry.key, &entry.value) => return Ok(()),
+            Rows::Csv(_) if value.is_some_and(|it| is_progress(key, it)) => return Ok(()),
             Rows::Csv(sheet) => {
-                let is_json = || {
-                    str::from_utf8(&entry.value)
+                let is_json = |it| {
+                    str::from_utf8(it)
                         .is_ok_and(|it| serde_json::from_str::<IgnoredAny>(it).is_ok())
                 };
-                flaw = flaw.or_else(|| Flaw::of_text(&entry.value).filter(|_| !is_json()));
-                let value = sealed_values::visible(&entry.value, protection);
+                flaw = flaw
+                    .or_else(|| value.and_then(|it| Flaw::of_text(it).filter(|_| !is_json(it))));
+                let value = value.map(|it| sealed_values::visible(it, protection));
                 sheet.push(
-                    entry,
-                    value,
+                    (key, value),
                     protection == Protection::Readable,
                     flaw.map(Flaw::mark),
-                )?;
+                    cells(),
+                )
             }
             Rows::Lines(lines) => {
-                let mut line = sealed_values::fields(protection);
-                insert_bytes(&mut line, "key", &entry.key);
-                insert_bytes(&mut line, "value", &entry.value);
-                line.extend(original.map(|it| ("original".to_owned(), it.into())));
-                // By `mod_revision`, which `get` prints too, `import` knows that the key has its prefix already.
-                let numbers = [
-                    ("version", entry.version),
-                    ("revision", entry.mod_revision.0),
-                    ("mod_revision", mod_height.0),
-                ];
-                line.extend(numbers.map(|(name, number)| (name.to_owned(), number.into())));
-                writeln!(lines, "{}", Value::Object(line))?;
+                let mut line = sealed_values::object(key, value, protection, fields());
+                line.extend(inputs.original.clone().map(|it| ("original".to_owned(), it.into())));
+                serde_json::to_writer(&mut *lines, &line)
+                    .map_err(io::Error::from)
+                    .and_then(|()| lines.write_all(b"\n"))
             }
-        }
+        };
         self.count += 1;
         if let Some(flaw) = flaw {
             *self.flaws.entry(flaw).or_default() += 1;
         }
-        Ok(())
+        written.map_err(|error| Failure::file("write into", &self.directory, &error))
     }
 }
 

@@ -1,5 +1,7 @@
 //! `conclave get`: a key, or a range of keys, with most options of `etcdctl get`.
 
+mod past;
+
 use clap::{Args, ValueEnum};
 use conclave_client_lib::calls::CallFailure;
 use conclave_client_lib::client::Client;
@@ -31,6 +33,7 @@ use crate::cli::common::{
     write_out_with_mode,
 };
 use crate::cli::output::{Failure, Format, Table, json_line, warn};
+use crate::cli::past::{PastOptions, When};
 
 /// Arguments of `get`.
 #[derive(Debug, Args)]
@@ -54,6 +57,12 @@ pub(crate) struct Get {
     /// Reads the keys as they were at this revision; 0 means the current one, which -w json shows
     #[arg(long, value_name = "N", conflicts_with = "receipt")]
     rev: Option<u64>,
+    /// Reads the keys as they were at the end of this day (2026-12-31), at this time (2026-12-31T17:00), after block:N, or now
+    #[arg(long, value_name = "WHEN", value_parser = When::parse)]
+    #[arg(conflicts_with_all = ["rev", "order", "sort_by", "consistency", "proof", "receipt", "receipt_version"])]
+    at: Option<When>,
+    #[command(flatten)]
+    past: PastOptions,
     /// The maximum number of keys; 0 means no limit
     #[arg(long, value_name = "N")]
     limit: Option<u32>,
@@ -83,7 +92,7 @@ pub(crate) struct Get {
     #[arg(long, value_name = "LEVEL", default_value = "linearizable")]
     consistency: Level,
     /// Reads from this observer alone, and trusts its reply. Such a read is stale
-    #[arg(long, value_name = "ID", conflicts_with = "consistency")]
+    #[arg(long, value_name = "ID", conflicts_with_all = ["consistency", "archive"])]
     observer: Option<u16>,
     /// Writes a proof of the key's value, or of its absence, for anyone who has the genesis; - is standard output
     #[arg(long, value_name = "FILE")]
@@ -158,18 +167,6 @@ impl Get {
     pub(crate) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
         let key = self.typed.key(&self.key)?;
         let end = self.end.as_ref().map(|end| self.typed.key(end)).transpose()?;
-        let (client, level) = match self.observer {
-            Some(id) => (connect_to_observer(common, ReplicaId(id)).await?, Level::Stale),
-            None => (common.connect_for(&self.receipt)?, self.consistency),
-        };
-        let consistency = level.consistency(client.genesis())?;
-        let client = client.with_consistency(consistency);
-        let mut receipt = self.receipt.open(client.genesis()).await?;
-        if consistency == Consistency::Stale && self.receipt.is_wanted() {
-            return Err(Failure::invalid(
-                "a stale read has no receipt; leave out one of the two options",
-            ));
-        }
         let range = if self.prefix {
             Some(prefix_end(&key))
         } else if self.from_key {
@@ -181,6 +178,22 @@ impl Get {
             warn(
                 "the range is empty, because END does not sort after KEY; --from-key reads all keys from KEY on",
             );
+        }
+        if let Some(at) = self.past.needing(self.at)? {
+            let count = self.read_past(common, at, &key, range).await?;
+            return self.finish(&key, count);
+        }
+        let (client, level) = match self.observer {
+            Some(id) => (connect_to_observer(common, ReplicaId(id)).await?, Level::Stale),
+            None => (common.connect_for(&self.receipt)?, self.consistency),
+        };
+        let consistency = level.consistency(client.genesis())?;
+        let client = client.with_consistency(consistency);
+        let mut receipt = self.receipt.open(client.genesis()).await?;
+        if consistency == Consistency::Stale && self.receipt.is_wanted() {
+            return Err(Failure::invalid(
+                "a stale read has no receipt; leave out one of the two options",
+            ));
         }
         if (self.keys_only || self.count_only) && (self.receipt.is_wanted() || self.proof.is_some())
         {
@@ -213,8 +226,12 @@ impl Get {
                 self.print_key(format, receipt, &key, part).await?
             }
         };
+        self.finish(&key, count)
+    }
+
+    fn finish(&self, key: &[u8], count: usize) -> Result<ExitCode, Failure> {
         if (self.require || self.out.is_some()) && count == 0 {
-            let key = String::from_utf8_lossy(&key).into_owned();
+            let key = String::from_utf8_lossy(key).into_owned();
             let message =
                 format!("there is no key {}", conclave_client_lib::text::shown(&key, 100));
             return Err(Failure::new(ExitCode::Error, message));
@@ -438,14 +455,14 @@ impl Get {
 
     /// Key and value on lines of their own, as etcdctl prints them.
     fn lines(&self, keys: &[Key]) -> Vec<u8> {
+        Vec::from_iter(keys.iter().map(|key| self.lines_of(&key.entry.key, key.visible()))).concat()
+    }
+
+    fn lines_of(&self, key: &[u8], value: &[u8]) -> Vec<u8> {
         let mut text = Vec::new();
-        for key in keys {
-            if !self.print_value_only {
-                text.extend_from_slice(&one_line(&key.entry.key));
-                text.push(b'\n');
-            }
-            if !self.keys_only {
-                text.extend_from_slice(&one_line(key.visible()));
+        for (part, is_shown) in [(key, !self.print_value_only), (value, !self.keys_only)] {
+            if is_shown {
+                text.extend_from_slice(&one_line(part));
                 text.push(b'\n');
             }
         }

@@ -1,4 +1,4 @@
-//! `conclave history`: every version of a key, from a running cluster.
+//! `conclave history`: every version of a key, or else the changes of a [period](super::period).
 
 use clap::Args;
 use conclave_client_lib::browse::{BrowseError, Browser, Change, History, HistoryOptions};
@@ -11,10 +11,14 @@ use std::ffi::OsString;
 use super::browsing::{
     author_text, cut, gap_text, insert_author, no_key, suspects_json, warn_of_suspects, weaker_mark,
 };
+use super::period::Period;
 use crate::cli::common::sealed_values::{self, visible};
 use crate::cli::common::typed::Typed;
 use crate::cli::common::{Common, closing, print_aside};
 use crate::cli::output::{Failure, Format, Table, json_line};
+
+/// The most versions of a key, unless the user asks for more.
+const LIMIT_DEFAULT: u32 = 1000;
 
 /// The characters of a value that a table shows.
 const VALUE_SHOWN_MAX: usize = 60;
@@ -27,25 +31,34 @@ const CALL_SHOWN_MAX: usize = 100;
 #[command(after_help = "\
 Each fact has a mark. Proven: this command checked signatures. Agreed: f+1 replicas say the same.
 Reported: it is one replica's word. The command exits with 1 if versions are missing. Long values
-and calls are cut, except with -w json.")]
+and calls are cut, except with -w json.
+
+With --prefix or any option below it, the command lists all changes of a period, deletes included, the
+oldest first. With -w json, each is a line. If it cannot list all of them, it lists none.")]
 pub(crate) struct HistoryCommand {
     /// Which key
     key: OsString,
     /// Also lists the deletes of the key, and the versions before them
     #[arg(long)]
     deleted: bool,
-    /// This many changes at most, the newest first; 0 is no limit
-    #[arg(long, value_name = "N", default_value_t = 1000)]
-    limit: u32,
+    /// This many changes at most; 0 is no limit [default: 1000, and no limit in a period]
+    #[arg(long, value_name = "N")]
+    limit: Option<u32>,
     #[command(flatten)]
     typed: Typed,
+    #[command(flatten)]
+    period: Period,
 }
 
 impl HistoryCommand {
     pub(crate) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
         let key = self.typed.key(&self.key)?;
+        if self.period.is_given() {
+            return self.period.run(common, key, self.limit.filter(|it| *it > 0)).await;
+        }
         let client = common.connect()?;
-        let limit = if self.limit == 0 { u32::MAX } else { self.limit };
+        let limit =
+            Some(self.limit.unwrap_or(LIMIT_DEFAULT)).filter(|it| *it > 0).unwrap_or(u32::MAX);
         let mut options = HistoryOptions::default();
         options.versions_max = limit.into();
         options.earlier_max = if self.deleted { limit as usize } else { 1 };

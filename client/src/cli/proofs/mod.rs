@@ -7,6 +7,7 @@ mod document;
 pub(super) mod evidence;
 pub(super) mod facts;
 pub(crate) mod history;
+mod period;
 pub(crate) mod receipt;
 pub(crate) mod receipt_check;
 mod receipt_endorse;

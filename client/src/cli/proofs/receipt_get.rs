@@ -12,9 +12,10 @@ use serde_json::Value;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-use super::archived::{Archived, FromArchive, Source};
+use super::archived::Archived;
 use super::browsing::{author_text, gap_text, no_key, quoted, suspects_json, warn_of_suspects};
 use super::history::{change_json, last_delete};
+use crate::cli::common::archive_option::{ArchiveOption, ArchiveSource};
 use crate::cli::common::disclosing::Labels;
 use crate::cli::common::receipt_file::VersionOption;
 use crate::cli::common::typed::Typed;
@@ -24,15 +25,19 @@ use crate::cli::output::{Failure, Format, print, print_json, printable, warn};
 
 /// Arguments of `receipt get`.
 #[derive(Debug, Args)]
+#[command(mut_arg("archive", |it| it.requires("height").conflicts_with("disclose")))]
 pub(crate) struct GetReceipt {
     /// Which key
     key: OsString,
     /// This version of the key [default: the newest one]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     version: Option<u64>,
-    /// The key's last change in this block, which may be a delete or a version before one
+    /// The key's last change in this block, which may be a delete or a version before one; --archive needs it
     #[arg(long, value_name = "H")]
     height: Option<u64>,
+    /// The change by this request of that block, as `history --prefix` numbers it
+    #[arg(long, value_name = "I", requires = "height")]
+    index: Option<u32>,
     /// The file to write; - is standard output
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
@@ -40,7 +45,7 @@ pub(crate) struct GetReceipt {
     #[arg(long, conflicts_with = "receipt_version")]
     disclose: bool,
     #[command(flatten)]
-    archive: FromArchive,
+    archive: ArchiveOption,
     #[command(flatten)]
     labels: Labels,
     #[command(flatten)]
@@ -142,27 +147,36 @@ impl GetReceipt {
         height: Sequence,
     ) -> Result<Change, BrowseError> {
         let mut changes = browser.changes_in(key, height).await?.into_iter();
-        let is_meant = |it: &Change| self.version.is_none() || it.change.version() == self.version;
-        changes.find(is_meant).ok_or_else(|| self.not_in_block(key, height))
+        let is_meant = self.is_meant();
+        changes
+            .find(|it| is_meant(it.position.index, it.change.version()))
+            .ok_or_else(|| self.not_in_block(key, height))
     }
 
     async fn in_archive(
         &self,
-        source: Source,
+        source: ArchiveSource,
         key: &[u8],
         height: Sequence,
     ) -> Result<Archived, Failure> {
         require_proofs(&source.genesis, "receipts")?;
-        let (wanted, version, format) = (key.to_vec(), self.version, self.format.get());
-        let found = run_blocking(move || {
-            source.receipt((&wanted, height), |it| version.is_none() || it == version, format)
-        });
+        let (wanted, is_meant, format) = (key.to_vec(), self.is_meant(), self.format.get());
+        let found = run_blocking(move || source.receipt((&wanted, height), is_meant, format));
         Ok(found.await?.ok_or_else(|| self.not_in_block(key, height))?)
+    }
+
+    /// Tells by its index and version whether a change of the block is meant.
+    fn is_meant(&self) -> impl Fn(u32, Option<u64>) -> bool + use<> {
+        let Self { index: wanted_index, version: wanted, .. } = *self;
+        move |index, version| {
+            wanted_index.is_none_or(|it| it == index) && (wanted.is_none() || version == wanted)
+        }
     }
 
     fn not_in_block(&self, key: &[u8], height: Sequence) -> BrowseError {
         let did = self.version.map_or("change".to_owned(), |it| format!("write version {it} of"));
-        BrowseError::NotFound(format!("block {height} did not {did} {}", quoted(key)))
+        let request = self.index.map(|index| format!("request {index} of ")).unwrap_or_default();
+        BrowseError::NotFound(format!("{request}block {height} did not {did} {}", quoted(key)))
     }
 
     async fn in_history(&self, browser: &mut Browser, key: &[u8]) -> Result<Change, BrowseError> {

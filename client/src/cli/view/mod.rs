@@ -27,6 +27,7 @@ mod chain;
 pub(in crate::cli) mod demonstration;
 mod difference;
 mod feed;
+mod grid;
 mod ledger;
 mod ledger_changes;
 mod ledger_receipts;

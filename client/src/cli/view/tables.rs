@@ -1,4 +1,4 @@
-//! The routes that show the rows of an application's tables as a grid, and export them.
+//! The routes that show the rows of an application's tables as a grid, now or at a date, and export them.
 
 use axum::body::Body;
 use axum::extract::State;
@@ -7,25 +7,25 @@ use axum::response::IntoResponse;
 use axum::routing::post;
 use axum::{Json, Router};
 use conclave_client_lib::client::Client;
-use conclave_client_lib::text::printable_start;
 use conclave_consensus::clients::client::page_reader::Paged;
 use conclave_consensus::clients::frames::page_wire::PageQuery;
 use conclave_consensus::execution::kv::call::{KeyRange, Range};
 use conclave_consensus::execution::kv::prefix_end;
+use conclave_consensus::execution::past::Selection;
 use conclave_records::Layout;
-use conclave_records::sheet::{self, Columns};
 use futures_util::stream;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use serde_json::json;
 use std::io::{self, Read as _, Seek as _};
 
+use super::grid::{self, Grid};
 use super::site::{Problem, Reply, Site};
 use crate::cli::copies::source::{Decryption, Source};
 use crate::cli::copies::spool::Spool;
+use crate::cli::past::{Lines, Opener, Reader, When, Zone, spooled};
 
-const ROWS_SHOWN: u64 = 100;
-const CHARACTERS_SHOWN: usize = 200;
+const ROWS_SHOWN: usize = 100;
 
 /// The most reads in the search for tables. An application may keep any other keys beside them.
 const SEARCHES_MAX: usize = 64;
@@ -34,6 +34,7 @@ pub(super) fn routes() -> Router<Site> {
     Router::new()
         .route("/tables", post(tables))
         .route("/tables/rows", post(rows))
+        .route("/tables/value", post(value))
         .route("/tables/export", post(export))
 }
 
@@ -41,9 +42,43 @@ pub(super) fn routes() -> Router<Site> {
 #[serde(default)]
 struct Asked {
     prefix: String,
+    /// How the keys begin after the prefix.
+    filter: String,
+    /// The date, time or block to look back to; empty for the present.
+    at: String,
     decrypts: bool,
     /// The first key of a later page.
     from: Option<Vec<u8>>,
+}
+
+/// A binary value that the grid has shown.
+#[derive(Deserialize)]
+struct Shown {
+    key: Vec<u8>,
+    at: String,
+    sha256: String,
+}
+
+impl Asked {
+    fn source(&self, client: &Client) -> Source {
+        let decryption = Decryption { decrypt: self.decrypts, ..Decryption::default() };
+        Source::new(client, [self.prefix.as_bytes(), self.filter.as_bytes()].concat(), decryption)
+    }
+}
+
+/// A reader and its selection of these keys at `at`; `None` if that is empty.
+async fn look_back(
+    site: &Site,
+    keys: KeyRange,
+    at: &str,
+) -> Result<Option<(Reader, Selection)>, Problem> {
+    if at.trim().is_empty() {
+        return Ok(None);
+    }
+    let (at, mut reader) =
+        (When::parse(at)?, Reader::of_cluster(&site.client, Zone::default()).await?);
+    let selection = reader.rows(keys, at).await?;
+    Ok(Some((reader, selection)))
 }
 
 /// Replies with the prefixes `NAME/rows/` that have keys below an application's prefix.
@@ -69,25 +104,57 @@ async fn tables(State(site): State<Site>, Json(Asked { prefix, .. }): Json<Asked
 }
 
 async fn rows(State(site): State<Site>, Json(asked): Json<Asked>) -> Reply {
-    let source = Source::new(&reader(&site), asked.prefix.into_bytes(), decryption(asked.decrypts));
+    let (source, prefix, mut grid) =
+        (asked.source(&reader(&site)), asked.prefix.as_bytes(), Grid::default());
     let mut keys = KeyRange::prefix(&source.prefix[..]);
-    keys.from = keys.from.max(asked.from.unwrap_or_default());
-    let Paged { page, revision, .. } = page(&source.client, keys, ROWS_SHOWN + 1).await?;
-    let next = page.entries.get(ROWS_SHOWN as usize).map(|it| it.entry.key.clone()).or(page.next);
-    let (mut columns, mut rows) = (Columns::default(), Vec::new());
-    let shown = |cells: &[String]| {
-        Vec::from_iter(cells.iter().map(|it| printable_start(it, CHARACTERS_SHOWN)))
+    keys.from = keys.from.max(asked.from.clone().unwrap_or_default());
+    let Some((mut past, selection)) = look_back(&site, keys.clone(), &asked.at).await? else {
+        let Paged { page, .. } = page(&source.client, keys, ROWS_SHOWN as u64 + 1).await?;
+        let next = page.entries.get(ROWS_SHOWN).map(|it| it.entry.key.clone()).or(page.next);
+        let mut entries =
+            Vec::from_iter(page.entries.into_iter().take(ROWS_SHOWN).map(|it| it.entry));
+        let inputs = source.open(&mut entries, |_| true).await?;
+        for (entry, inputs) in entries.iter().zip(inputs) {
+            grid.push(prefix, (&entry.key, &entry.value), inputs.has_plaintext);
+        }
+        return Ok(Json(json!({"grid": grid.into_json(), "next": next})));
     };
-    let mut entries =
-        Vec::from_iter(page.entries.into_iter().take(ROWS_SHOWN as usize).map(|it| it.entry));
-    source.open(&mut entries, |_| true).await?;
-    for entry in &entries {
-        let id = sheet::text(entry.key.strip_prefix(&source.prefix[..]).unwrap_or(&entry.key));
-        rows.push(shown(&[vec![id], columns.cells(&entry.value)].concat()));
+    let (mut lines, mut next) = (
+        Lines::new(&past, &selection, Some(ROWS_SHOWN as u32 + 1), Opener::Copy(&source, |_| true)),
+        None,
+    );
+    while let Some(page) = lines.next(&mut past).await? {
+        for line in page {
+            if grid.len() == ROWS_SHOWN {
+                next = Some(line.entry.key);
+                break;
+            }
+            let row =
+                grid.push(prefix, (&line.entry.key, &line.entry.value), line.inputs.has_plaintext);
+            row["written"] = line.fields(&past.zone, true)["written"].take();
+        }
     }
     Ok(Json(
-        json!({ "columns": shown(columns.names()), "rows": rows, "next": next, "revision": revision.0 }),
+        json!({"grid": grid.into_json(), "next": next, "height": selection.height().0, "warnings": past.warnings()}),
     ))
+}
+
+/// Replies with the bytes of a value.
+async fn value(
+    State(site): State<Site>,
+    Json(Shown { key, at, sha256 }): Json<Shown>,
+) -> Result<impl IntoResponse, Problem> {
+    let value = match look_back(&site, KeyRange::key(key.clone()), &at).await? {
+        Some((mut past, selection)) => {
+            let page = past.next(&mut past.pages(&selection), 1).await?;
+            page.and_then(|mut it| it.changes.pop()?.put).map(|(_, value)| value.into_vec())
+        }
+        None => reader(&site).with_envelopes().get(&key).await?.0.map(|it| it.value),
+    };
+    let value = value
+        .filter(|it| grid::sha256(it) == sha256)
+        .ok_or("the value has changed since it was shown")?;
+    Ok(([(CONTENT_TYPE, "application/octet-stream")], value))
 }
 
 /// Replies with the CSV file of `conclave export`, and with its remarks in a header.
@@ -95,11 +162,19 @@ async fn export(
     State(site): State<Site>,
     Json(asked): Json<Asked>,
 ) -> Result<impl IntoResponse, Problem> {
-    let source = Source::new(&site.client, asked.prefix.into_bytes(), decryption(asked.decrypts));
-    let spool = Spool::fill(&source, None, Layout::Csv, &std::env::temp_dir(), drop).await?;
+    let (source, directory) = (asked.source(&site.client), std::env::temp_dir());
+    let spool = match look_back(&site, KeyRange::prefix(&source.prefix[..]), &asked.at).await? {
+        Some((mut past, selection)) => {
+            spooled(&mut past, (&selection, None), Some(&source), (Layout::Csv, &directory))
+                .await?
+                .0
+        }
+        None => Spool::fill(&source, None, Layout::Csv, &directory, drop).await?.0,
+    };
     // A header holds only ASCII, and a seal's name may have any character.
-    let remarks =
-        [spool.remarks(&source), Vec::from_iter(source.opened_seals())].concat().join("; ");
+    let remarks = [spool.remarks(&source.decryption), Vec::from_iter(source.opened_seals())]
+        .concat()
+        .join("; ");
     let remarks = utf8_percent_encode(&remarks, NON_ALPHANUMERIC).to_string();
     let written = tokio::task::spawn_blocking(|| {
         let mut file = tempfile::tempfile()?;
@@ -119,10 +194,6 @@ async fn export(
             .transpose()
     });
     Ok((head, [("conclave-remarks", remarks)], Body::from_stream(stream::iter(parts))))
-}
-
-fn decryption(decrypt: bool) -> Decryption {
-    Decryption { decrypt, ..Decryption::default() }
 }
 
 /// A client whose reads add no block.

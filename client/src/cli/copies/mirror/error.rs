@@ -29,6 +29,15 @@ impl Error {
         Self::refused("the ledger went back, as after a restore from backups, so the table may have writes that were lost; save what you need of it, and run the mirror once with --reload".to_owned())
     }
 
+    /// The failure of a reading of the past. Waiting does not bring back blocks that were pruned.
+    pub(super) fn of_past(error: BrowseError) -> Self {
+        if matches!(error, BrowseError::NotFound(_) | BrowseError::NoBlock { .. }) {
+            Self::Fatal(error.into())
+        } else {
+            error.into()
+        }
+    }
+
     pub(super) fn pooled() -> Self {
         Self::refused("a connection pooler gives the mirror's session to others between transactions; connect to PostgreSQL itself, or use the pooler's session mode".to_owned())
     }

@@ -188,7 +188,10 @@ impl<'a> Follower<'a> {
         }
         self.tip = tip;
         for flaw in flaws {
-            let words = format!("the column incomplete marks new {}", self.source.rows_with(flaw));
+            let words = format!(
+                "the column incomplete marks new {}",
+                self.source.decryption.rows_with(flaw)
+            );
             if self.said.insert(words.clone()) {
                 warn(&words);
             }

@@ -4,9 +4,12 @@
 //! connect again, and go on from what the database says.
 
 mod certificate;
+mod claim;
 mod connection;
 mod error;
 mod following;
+mod history;
+mod history_table;
 mod row;
 mod settings;
 mod table;
@@ -19,12 +22,17 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::time::Duration;
 
 use super::source::{Decryption, Source};
+use crate::cli::common::observer::connect_or_observe;
 use crate::cli::common::{Common, closing};
 use crate::cli::output::{Failure, note, warn};
+use crate::cli::past::{When, Zone};
+use claim::{Claim, Name};
 use error::Error;
 use following::Follower;
+use history::Historian;
+use history_table::HistoryTable;
 use settings::Settings;
-use table::{Name, Table};
+use table::Table;
 
 /// The pause between two attempts during an outage.
 const RETRY: Duration = Duration::from_secs(1);
@@ -43,9 +51,21 @@ pub(crate) struct Mirror {
     /// The table, as NAME or SCHEMA.NAME [default: the prefix, as in invoices_inv_rows]
     #[arg(long, value_name = "NAME", value_parser = Name::parse)]
     table: Option<Name>,
+    /// Keeps every change, with its time and author, in the table NAME_history, in place of the present rows
+    #[arg(long)]
+    history: bool,
+    /// Begins a new history at the start of this day (2026-03-01), at this time, at block:N, or now [default: the first block]
+    #[arg(long, value_name = "WHEN", requires = "history", value_parser = When::parse)]
+    since: Option<When>,
+    /// The time zone of --since, such as Europe/Berlin [default: UTC]
+    #[arg(long, value_name = "ZONE", requires = "since", value_parser = Zone::parse)]
+    zone: Option<Zone>,
+    /// Reads the history from this observer alone, and trusts its replies
+    #[arg(long, value_name = "ID", requires = "history")]
+    observer: Option<u16>,
     #[command(flatten)]
     decryption: Decryption,
-    /// Lists all keys again, also if the ledger went back
+    /// Reads all keys or changes again, also if the ledger went back
     #[arg(long)]
     reload: bool,
     /// Ends when the table is current
@@ -70,11 +90,12 @@ impl Mirror {
             .table
             .clone()
             .map_or_else(|| Name::of_prefix(self.prefix.as_bytes()), Ok)
+            .and_then(|name| if self.history { name.of_history() } else { Ok(name) })
             .map_err(Failure::invalid)?;
         let no_follow = self.no_follow;
         let mirror = async {
             let source = Source::new(
-                &common.connect()?,
+                &connect_or_observe(common, self.observer).await?,
                 self.prefix.as_bytes().to_vec(),
                 self.decryption.clone(),
             );
@@ -117,7 +138,25 @@ impl Mirror {
         name: &Name,
         attempts: &mut Attempts,
     ) -> Result<(), Error> {
-        let table = Table::open(connection::open(settings).await?, name, source).await?;
+        let claim = Claim::take(connection::open(settings).await?, name, source).await?;
+        if self.history {
+            let since = self.since.map(|it| it.start(&self.zone.clone().unwrap_or_default()));
+            let since = since.transpose().map_err(Error::Fatal)?;
+            let mut historian = Historian::new(
+                source,
+                HistoryTable::open(claim, source).await?,
+                since,
+                self.reload,
+            )
+            .await?;
+            // A reload that is interrupted goes on where it was.
+            (attempts.has_started, self.reload) = (true, false);
+            let height = historian.catch_up().await?;
+            attempts.reported = None;
+            note(&format!("the table {name} is current, at block {height}"));
+            return if self.no_follow { Ok(()) } else { historian.follow().await };
+        }
+        let table = Table::open(claim, source).await?;
         let mut follower = Follower::new(source, table, self.reload).await?;
         attempts.has_started = true;
         let revision = follower.catch_up().await?;

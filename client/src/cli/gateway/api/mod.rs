@@ -4,6 +4,7 @@ mod applications;
 mod events;
 mod ledger;
 mod parameters;
+mod past;
 mod problem;
 mod sealed;
 
@@ -135,6 +136,19 @@ impl Api {
                     body_bytes_max: OPENED_BYTES_MAX,
                     ..reading("open", move |body| self.open(body, discloses))
                 }
+            }
+            ["keys"] => {
+                let asked = past::Asked::rows(&mut query)?;
+                reading("keys", move |_| self.past(asked))
+            }
+            ["changes"] => {
+                let asked = past::Asked::period(&mut query)?;
+                reading("changes", move |_| self.past(asked))
+            }
+            ["history"] if query.has("prefix") => {
+                return Err(
+                    Cause::Malformed.because("the history of a prefix is at /conclave/v1/changes")
+                );
             }
             ["history"] => {
                 let (key, deleted) = (query.key()?, query.flag("deleted")?);

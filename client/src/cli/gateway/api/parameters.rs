@@ -17,11 +17,31 @@ impl<'a> Parameters<'a> {
         Self(pairs.map(|pair| pair.split_once('=').unwrap_or((pair, ""))).collect())
     }
 
-    /// A key may have any bytes.
+    pub(super) fn has(&self, name: &str) -> bool {
+        self.0.iter().any(|(found, _)| *found == name)
+    }
+
     pub(super) fn key(&mut self) -> Result<Vec<u8>, Problem> {
-        let key = self.take("key").filter(|key| !key.is_empty());
-        let key = key.ok_or_else(|| Cause::Malformed.because("the parameter key is missing"))?;
-        Ok(percent_decode_str(&key.replace('+', " ")).collect())
+        let key = self.bytes("key").filter(|key| !key.is_empty());
+        key.ok_or_else(|| Cause::Malformed.because("the parameter key is missing"))
+    }
+
+    /// A key or a prefix may have any bytes.
+    pub(super) fn bytes(&mut self, name: &str) -> Option<Vec<u8>> {
+        Some(percent_decode_str(&self.take(name)?.replace('+', " ")).collect())
+    }
+
+    /// A parameter in which `+` stands for itself, as in an offset from UTC. `parse` says what is wrong with it.
+    pub(super) fn literal<T>(
+        &mut self,
+        name: &str,
+        parse: fn(&str) -> Result<T, String>,
+    ) -> Result<Option<T>, Problem> {
+        let parsed =
+            self.take(name).map(|text| parse(&percent_decode_str(text).decode_utf8_lossy()));
+        parsed
+            .transpose()
+            .map_err(|why| Cause::Malformed.because(format!("{name} is not valid: {why}")))
     }
 
     pub(super) fn text(&mut self, name: &str) -> Result<String, Problem> {

@@ -1,7 +1,7 @@
 // Talks to the console's server, which checks all signatures.
 
 /**
- * Calls a route: GET without a body, POST with one. A file is sent as it is, and an export is returned as its response.
+ * Calls a route: GET without a body, POST with one. A file is sent as it is, and a download is returned as its response.
  * Throws an Error whose message is a sentence for the user, and which has `isUnknown` if the request may have taken effect.
  */
 export async function call(path, body) {
@@ -10,7 +10,7 @@ export async function call(path, body) {
   const response = await fetch(path, body === undefined ? {} : post).catch(() => null);
   if (!response) throw Object.assign(new Error("The console does not reply."), { isUnknown: true });
   if (!response.ok) throw new Error(sentence(await response.text() || response.statusText));
-  if (response.headers.get("content-type") === "text/csv") return response;
+  if (["text/csv", "application/octet-stream"].includes(response.headers.get("content-type"))) return response;
   const reply = await response.json();
   if (reply?.error) throw Object.assign(new Error(sentence(reply.error)), { isUnknown: reply.is_unknown });
   return reply;

@@ -1,11 +1,11 @@
 // The screen "Applications": what is deployed and by whose votes, its events, and a form for calls and queries.
 //
-// The address `#applications/NAME` chooses an application.
+// The address `#applications/NAME` chooses an application, and `#applications/NAME/rows` shows its rows.
 
 import { call } from "./api.js";
 import { eventItems } from "./applications-events.js";
 import { formCard } from "./applications-form.js";
-import { openRows } from "./applications-rows.js";
+import { rowsCard } from "./applications-rows.js";
 import { versions } from "./applications-versions.js";
 import { foreign, h, redraw } from "./dom.js";
 import { card, legend, verdict } from "./frame.js";
@@ -18,8 +18,9 @@ export const applications = { id: "applications", title: "Applications", create 
 const PAUSE_MS = 1000;
 
 function create() {
-  let [picture, name, readAt] = [null, null, -Infinity];
-  const rows = h("button.rows", { hidden: true }, "Show its rows");
+  let [picture, name, readAt, last, showsRows] = [null, null, -Infinity, null, false];
+  const rows = h("button.rows", { hidden: true });
+  const table = rowsCard();
   const [head, foot, form, newest] = [verdict(rows), legend(), formCard(), newestOnly()];
   const [names, runs] = [h("ul.tree.scroll"), h("ol.scrolls", { tabindex: 0, "aria-label": "Deployments" })];
   const [list, history] = [card("listed", names), card("deployments", runs)];
@@ -30,12 +31,19 @@ function create() {
     h("p", "An owner proposes a WebAssembly module, and the others approve it:"),
     h("code", "conclave propose deploy NAME 1 --module FILE"), h("code", "conclave approve ID --module FILE")));
   head.show("Asking the replicas…", "");
+  table.element.hidden = true;
 
   function show(state, rest) {
+    const [named, part] = rest.split("/");
     picture = state.picture;
-    foot.show(picture, "conclave applications");
-    if (rest === name && performance.now() - readAt < PAUSE_MS) return;
-    [name, readAt] = [rest, Infinity];
+    foot.show(picture, showsRows && last?.chosen?.prefix ? `conclave export ${last.chosen.prefix} --at DATE --out rows.csv` : "conclave applications");
+    if (showsRows !== (part === "rows")) {
+      showsRows = !showsRows;
+      table.forget();
+      if (last && named === name) draw(last);
+    }
+    if (named === name && performance.now() - readAt < PAUSE_MS) return;
+    [name, readAt] = [named, Infinity];
     // The cards stay after a failure, so that it loses neither a typed call nor a receipt.
     newest(call("applications", { name }), draw, sentence => head.show("The applications cannot be read.", sentence))
       .finally(() => { readAt = performance.now(); });
@@ -46,9 +54,12 @@ function create() {
     // Without a name in the address, a new application could take the form away from a user who is typing.
     if (chosen && location.hash.match(/^#applications\/?$/)) location.replace(address(chosen));
     const certainty = picture.proves ? "agreed" : "reported";
-    [cards.hidden, guide.hidden] = [all.length === 0, all.length > 0];
+    const hasRows = showsRows && Boolean(chosen?.prefix);
+    [last, cards.hidden, guide.hidden, table.element.hidden] = [read, all.length === 0 || hasRows, all.length > 0, !hasRows];
+    if (hasRows) table.open(chosen.prefix, certainty);
     head.show(...sentences(read));
-    Object.assign(rows, { hidden: !chosen?.prefix, onclick: () => openRows(chosen) });
+    redraw(rows, hasRows, () => (hasRows ? "Back to its calls" : "Show its rows"));
+    Object.assign(rows, { hidden: !chosen?.prefix, onclick: () => location.assign(address(chosen) + (hasRows ? "" : "/rows")) });
     list.head("Names", "", certainty);
     redraw(names, all, () => all.map(it => h("li",
       h("a.item", { href: address(it), title: it.application }, h("bdi.cut", it.application), h("small", it.state)))));
@@ -61,7 +72,7 @@ function create() {
     form.show(chosen, picture.proves);
   }
 
-  return { element: h(".screen.applications", head.element, cards, guide, foot.element), show };
+  return { element: h(".screen.applications", head.element, cards, table.element, guide, foot.element), show };
 }
 
 const address = ({ application }) => `#applications/${application}`;

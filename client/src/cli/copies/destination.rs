@@ -1,0 +1,101 @@
+//! The file or stream to which a copy goes.
+
+use conclave_config::files::{directory_of, sync_parent};
+use conclave_config::program::streams::{is_standard_output, takes_standard_output};
+use conclave_records::Layout;
+use std::fs::{File, Permissions};
+use std::io;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+
+use super::source::{Decryption, Source};
+use super::spool::Spool;
+use crate::cli::common::run_blocking;
+use crate::cli::output::{Failure, note, warn};
+
+/// What `--out` and `--layout` name.
+pub(crate) struct Destination {
+    path: PathBuf,
+    /// The file to create or replace; `None` for a stream.
+    file: Option<PathBuf>,
+    pub(crate) layout: Layout,
+}
+
+impl Destination {
+    pub(crate) fn new(path: &Path, layout: Option<Layout>) -> Result<Self, Failure> {
+        let layout = layout.map_or_else(|| layout_of(path), Ok)?;
+        let file = regular_file(path).map_err(|error| Failure::file("write", path, &error))?;
+        Ok(Self { path: path.to_owned(), file, layout })
+    }
+
+    /// The directory in which the rows wait.
+    pub(crate) fn directory(&self) -> PathBuf {
+        self.file.as_ref().map_or_else(std::env::temp_dir, |it| directory_of(it).into())
+    }
+
+    pub(crate) fn is_standard_output(&self) -> bool {
+        is_standard_output(&self.path)
+    }
+
+    /// Writes the copy, and then what its reader should know. `source` has decrypted it, if anything has.
+    pub(crate) async fn write(&self, spool: Spool, source: Option<&Source>) -> Result<(), Failure> {
+        let decryption = source.map_or_else(Decryption::default, |it| it.decryption.clone());
+        let remarks = spool.remarks(&decryption);
+        match &self.file {
+            Some(file) => replace(file, spool, decryption.decrypt).await?,
+            None => stream(self.path.clone(), spool).await?,
+        }
+        remarks.iter().for_each(|remark| warn(remark));
+        source.and_then(Source::opened_seals).iter().for_each(|seals| note(seals));
+        Ok(())
+    }
+}
+
+fn layout_of(path: &Path) -> Result<Layout, Failure> {
+    match path.extension().unwrap_or_default().to_ascii_lowercase().to_str() {
+        Some("csv") => Ok(Layout::Csv),
+        Some("jsonl" | "ndjson" | "json") => Ok(Layout::Jsonl),
+        _ => Err(Failure::invalid(
+            "name a file that ends in .csv or .jsonl, or give --layout csv or --layout jsonl",
+        )),
+    }
+}
+
+/// The file to create or replace; `None` for standard output, a pipe or a device.
+fn regular_file(path: &Path) -> io::Result<Option<PathBuf>> {
+    match path.metadata() {
+        _ if takes_standard_output(path) => Ok(None),
+        Ok(found) if found.is_dir() => Err(io::ErrorKind::IsADirectory.into()),
+        Ok(found) => found.is_file().then(|| path.canonicalize()).transpose(),
+        Err(_) => Ok(Some(path.to_owned())),
+    }
+}
+
+/// Writes a file whole or not at all. It is never open to more users than the one that it replaces.
+async fn replace(path: &Path, spool: Spool, is_secret: bool) -> Result<(), Failure> {
+    let failed = |error| Failure::file("write", path, &error);
+    let mode = path.metadata().map_or(0o666, |it| it.permissions().mode())
+        & if is_secret { 0o600 } else { 0o666 };
+    let partial = tempfile::Builder::new()
+        .suffix(".partial")
+        .permissions(Permissions::from_mode(mode))
+        .tempfile_in(directory_of(path));
+    // The name stays with this task, which removes it when it is interrupted.
+    let (mut file, name) = partial.map_err(failed)?.into_parts();
+    let written =
+        run_blocking(move || Ok(spool.write(&mut file).and_then(|()| file.sync_all()))).await?;
+    written.and_then(|()| Ok(name.persist(path)?)).and_then(|()| sync_parent(path)).map_err(failed)
+}
+
+async fn stream(path: PathBuf, spool: Spool) -> Result<(), Failure> {
+    run_blocking(move || {
+        let written = if is_standard_output(&path) {
+            spool.write(&mut io::stdout())
+        } else {
+            File::create(&path).and_then(|mut it| spool.write(&mut it))
+        };
+        let error = written.err().filter(|it| it.kind() != io::ErrorKind::BrokenPipe);
+        error.map_or(Ok(()), |error| Err(Failure::file("write", &path, &error)))
+    })
+    .await
+}

@@ -1,0 +1,123 @@
+//! The routes of the keys at a date, and of the changes of a period.
+
+use conclave_config::ExitCode;
+use conclave_consensus::common::types::Sequence;
+use conclave_consensus::common::wire;
+use conclave_consensus::execution::kv::call::KeyRange;
+use conclave_consensus::execution::past::{Change, Cursor, Place, Selection};
+use data_encoding::HEXLOWER;
+use serde_json::{Value, json};
+use std::time::{Duration, Instant};
+
+use super::parameters::Parameters;
+use super::problem::{Cause, Problem};
+use super::{Api, LIMIT_DEFAULT, LIMIT_MAX};
+use crate::cli::output::Failure;
+use crate::cli::past::{Line, Opener, Reader, When, Zone};
+
+/// A response ends early at so many bytes of keys and values, or after this time.
+const BYTES_MAX: usize = 4 << 20;
+const TIME_MAX: Duration = Duration::from_secs(2);
+
+/// A request for one page.
+pub(super) struct Asked {
+    keys: KeyRange,
+    span: Span,
+    zone: Zone,
+    limit: u32,
+    /// The height that the first page has found, which keeps `now` from moving, and where this page begins.
+    after: Option<(Sequence, Cursor)>,
+}
+
+enum Span {
+    At(When),
+    Period(Option<When>, Option<When>),
+}
+
+impl Asked {
+    pub(super) fn rows(query: &mut Parameters<'_>) -> Result<Self, Problem> {
+        let at = query.literal("at", When::parse)?.unwrap_or(When::Now);
+        Self::new(query, Span::At(at))
+    }
+
+    pub(super) fn period(query: &mut Parameters<'_>) -> Result<Self, Problem> {
+        let span = Span::Period(
+            query.literal("since", When::parse)?,
+            query.literal("until", When::parse)?,
+        );
+        Self::new(query, span)
+    }
+
+    fn new(query: &mut Parameters<'_>, span: Span) -> Result<Self, Problem> {
+        let keys = match (query.bytes("key"), query.bytes("prefix")) {
+            (Some(key), None) => KeyRange::key(key),
+            (None, Some(prefix)) => KeyRange::prefix(prefix),
+            _ => {
+                return Err(Cause::Malformed
+                    .because("give either the parameter key or the parameter prefix"));
+            }
+        };
+        let zone = query.literal("zone", Zone::parse)?.unwrap_or_default();
+        let limit = query.number("limit", 1..=LIMIT_MAX)?.unwrap_or(LIMIT_DEFAULT);
+        let after = query.parsed("after", "the `next` of the page before", |text| {
+            wire::decode(&HEXLOWER.decode(text.as_bytes()).ok()?, text.len()).ok()
+        })?;
+        Ok(Self { keys, span, zone, limit, after })
+    }
+
+    async fn selection(self, reader: &mut Reader) -> Result<Selection, Failure> {
+        let Self { keys, span, after, .. } = self;
+        let Some((height, cursor)) = after else {
+            return match span {
+                Span::At(at) => reader.rows(keys, at).await,
+                Span::Period(since, until) => reader.period(keys, since, until).await,
+            };
+        };
+        let whole = match span {
+            Span::At(_) => Selection::Rows { keys, at: height },
+            Span::Period(..) => Selection::Period { keys, from: Place::default(), through: height },
+        };
+        whole
+            .rest(&cursor)
+            .ok_or_else(|| Failure::invalid("after must be the `next` of the page before"))
+    }
+}
+
+impl Api {
+    pub(super) async fn past(&self, asked: Asked) -> Result<String, Problem> {
+        let _turn = self.large.acquire().await;
+        let (limit, is_row, start) =
+            (asked.limit as usize, matches!(asked.span, Span::At(_)), Instant::now());
+        let mut reader =
+            Reader::of_cluster(&self.client, asked.zone.clone()).await.map_err(problem)?;
+        let selection = asked.selection(&mut reader).await.map_err(problem)?;
+        let (mut pages, mut items, mut bytes, mut next) =
+            (reader.pages(&selection), Vec::<Value>::new(), 0, None);
+        while let Some(page) =
+            reader.next(&mut pages, (limit - items.len()) as u32).await.map_err(problem)?
+        {
+            bytes += page.changes.iter().map(Change::bytes).sum::<usize>();
+            next = page.next;
+            let lines = Line::of(page.changes, !is_row, Opener::Values(&self.client)).await?;
+            items.extend(lines.iter().map(|line| Value::from(line.json(&reader.zone, is_row))));
+            if items.len() >= limit || bytes >= BYTES_MAX || start.elapsed() >= TIME_MAX {
+                break;
+            }
+        }
+        let next = next.map(|cursor| HEXLOWER.encode(&wire::encode(&(selection.height(), cursor))));
+        let mut json = json!({"height": selection.height().0, "mark": reader.mark().to_string(), "next": next, "warnings": reader.warnings()});
+        json[if is_row { "entries" } else { "changes" }] = items.into();
+        Ok(json.to_string())
+    }
+}
+
+fn problem(Failure { code, message }: Failure) -> Problem {
+    let cause = if code == ExitCode::InvalidInput {
+        Cause::Malformed
+    } else if code == ExitCode::Error {
+        Cause::NotFound
+    } else {
+        Cause::Unavailable
+    };
+    cause.because(message)
+}

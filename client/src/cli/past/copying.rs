@@ -1,0 +1,120 @@
+//! Reads a whole selection as lines, and copies it to a file.
+
+use conclave_consensus::clients::frames::past_wire::CHANGES_MAX;
+use conclave_consensus::execution::past::Selection;
+use conclave_records::Layout;
+use conclave_records::sheet::HISTORY;
+use serde_json::{Value, json};
+use std::path::Path;
+
+use super::line::{Line, Opener};
+use super::reader::{Pages, Reader};
+use crate::cli::copies::destination::Destination;
+use crate::cli::copies::source::Source;
+use crate::cli::copies::spool::Spool;
+use crate::cli::import::meter::Meter;
+use crate::cli::output::Failure;
+
+/// The lines of a selection, up to a limit.
+pub(crate) struct Lines<'a> {
+    pages: Pages,
+    opener: Opener<'a>,
+    is_period: bool,
+    limit: u64,
+    meter: Meter,
+    pub(crate) count: u64,
+    /// Whether the limit has left out a line.
+    pub(crate) more: bool,
+}
+
+impl<'a> Lines<'a> {
+    pub(crate) fn new(
+        reader: &Reader,
+        selection: &Selection,
+        limit: Option<u32>,
+        opener: Opener<'a>,
+    ) -> Self {
+        Self {
+            pages: reader.pages(selection),
+            opener,
+            is_period: matches!(selection, Selection::Period { .. }),
+            limit: limit.map_or(u64::MAX, u64::from),
+            meter: Meter::new(0),
+            count: 0,
+            more: false,
+        }
+    }
+
+    /// The next lines; `None` after the last ones. Nothing may be shown before that.
+    pub(crate) async fn next(&mut self, reader: &mut Reader) -> Result<Option<Vec<Line>>, Failure> {
+        // The rows of a snapshot are proven only by its end.
+        let is_done = self.more && (self.is_period || !reader.is_of_archive());
+        let room = self.limit - self.count;
+        // One more shows whether the limit leaves any out.
+        let wanted = room.saturating_add(1).min(CHANGES_MAX.into()) as u32;
+        let page = if is_done { None } else { reader.next(&mut self.pages, wanted).await? };
+        let Some(mut page) = page else {
+            self.meter.finish();
+            return Ok(None);
+        };
+        self.more |= page.changes.len() as u64 > room;
+        page.changes.truncate(usize::try_from(room).unwrap_or(usize::MAX));
+        self.count += page.changes.len() as u64;
+        self.meter.show(self.count);
+        Ok(Some(Line::of(page.changes, self.is_period, self.opener).await?))
+    }
+}
+
+/// Reads a selection into a spool. Returns it, and whether the limit has left out a line.
+pub(crate) async fn spooled(
+    reader: &mut Reader,
+    (selection, limit): (&Selection, Option<u32>),
+    source: Option<&Source>,
+    (layout, directory): (Layout, &Path),
+) -> Result<(Spool, bool), Failure> {
+    let is_row = matches!(selection, Selection::Rows { .. });
+    let skipped = if is_row { 2 } else { 0 };
+    let mut spool = Spool::new(layout, &HISTORY[skipped..], directory)?;
+    let mut lines = Lines::new(
+        reader,
+        selection,
+        limit,
+        source.map_or(Opener::Nothing, |it| Opener::Copy(it, |_| true)),
+    );
+    while let Some(page) = lines.next(reader).await? {
+        for line in page {
+            spool.push(
+                line.copied(),
+                || line.cells(&reader.zone).split_off(skipped),
+                || line.fields(&reader.zone, is_row),
+            )?;
+        }
+    }
+    Ok((spool, lines.more))
+}
+
+/// Copies a selection, whole or not at all, and returns a summary.
+pub(crate) async fn copy(
+    reader: &mut Reader,
+    selection: &Selection,
+    limit: Option<u32>,
+    source: Option<&Source>,
+    destination: &Destination,
+) -> Result<Value, Failure> {
+    let (spool, more) =
+        spooled(reader, (selection, limit), source, (destination.layout, &destination.directory()))
+            .await?;
+    let mut summary = json!({
+        "count": spool.count,
+        "height": selection.height().0,
+        "incomplete": spool.incomplete(),
+        "mark": reader.mark().to_string(),
+    });
+    if let Selection::Period { from, .. } = selection {
+        summary["first_height"] = from.position.height.0.into();
+        summary["more"] = more.into();
+        summary["full_blocks"] = json!(reader.full_blocks);
+    }
+    destination.write(spool, source).await?;
+    Ok(summary)
+}

@@ -1,0 +1,237 @@
+//! One change or one row of the past, as commands and routes show it.
+
+use conclave_client_lib::ClientError;
+use conclave_client_lib::client::Client;
+use conclave_client_lib::sealing::Protection;
+use conclave_client_lib::text::cell;
+use conclave_consensus::common::wire;
+use conclave_consensus::execution::applications::{EventHead, EventId, EventRecord};
+use conclave_consensus::execution::kv::call::Entry;
+use conclave_consensus::execution::past::{Cause, Change, Origin, Place};
+use conclave_crypto::Digest;
+use conclave_crypto::envelope::Envelope;
+use serde_json::{Map, Value, json};
+
+use super::when::Zone;
+use crate::cli::common::sealed_values;
+use crate::cli::copies::source::{Inputs, Source};
+use crate::cli::copies::spool::Copied;
+
+/// The characters that a table shows of a value, and of a key or a name.
+const VALUE_SHOWN_MAX: usize = 60;
+const NAME_SHOWN_MAX: usize = 200;
+
+/// The hexadecimal digits that a table shows of a client's key or a proposal's id.
+const DIGITS_SHOWN: usize = 12;
+
+/// A change with its value as far as that was decoded and decrypted.
+pub(crate) struct Line {
+    /// The key, the value and the version, which is 0 for a delete.
+    pub(crate) entry: Entry,
+    pub(crate) place: Place,
+    /// `None` for a row of a snapshot.
+    pub(crate) origin: Option<Origin>,
+    /// The id and the kind of an event, whose data is the value.
+    pub(crate) event: Option<(EventId, String)>,
+    pub(crate) protection: Protection,
+    pub(crate) inputs: Inputs,
+}
+
+/// What is decrypted.
+#[derive(Clone, Copy)]
+pub(crate) enum Opener<'a> {
+    Nothing,
+    /// The sealed values that this client can read.
+    Values(&'a Client),
+    /// What a copy's options ask for, if the function says that the copy can hold it.
+    Copy(&'a Source, fn(&str) -> bool),
+}
+
+impl Line {
+    /// The lines of a page. Only a history `decodes_events`, since the rows of a state have to be exact.
+    pub(crate) async fn of(
+        changes: Vec<Change>,
+        decodes_events: bool,
+        opener: Opener<'_>,
+    ) -> Result<Vec<Self>, ClientError> {
+        let mut lines = Vec::from_iter(changes.into_iter().map(|it| Self::new(it, decodes_events)));
+        let mut entries = Vec::from_iter(lines.iter_mut().map(|it| std::mem::take(&mut it.entry)));
+        let mut inputs = match opener {
+            Opener::Nothing => Vec::new(),
+            Opener::Values(client) => {
+                client.open_values(&mut entries[..]).await.map(|()| Vec::new())?
+            }
+            Opener::Copy(source, fits) => source.open(&mut entries, fits).await?,
+        }
+        .into_iter();
+        for (line, entry) in lines.iter_mut().zip(entries) {
+            if line.protection == Protection::Unreadable && Envelope::parse(&entry.value).is_none()
+            {
+                line.protection = Protection::Readable;
+            }
+            (line.entry, line.inputs) = (entry, inputs.next().unwrap_or_default());
+        }
+        Ok(lines)
+    }
+
+    fn new(Change { key, put, place, origin, .. }: Change, decodes_events: bool) -> Self {
+        let (version, mut value) =
+            put.map_or((0, Vec::new()), |(version, value)| (version, value.into_vec()));
+        let protection = if Envelope::parse(&value).is_some() {
+            Protection::Unreadable
+        } else {
+            Protection::Plain
+        };
+        let mut event = None;
+        if decodes_events && origin.as_ref().is_some_and(|it| it.is_event) {
+            if let Some((id, record)) = EventRecord::decode(&value) {
+                (event, value) = (Some((id, record.kind)), record.data.into_bytes());
+            } else if let Ok(EventHead { forgotten, newest, .. }) =
+                wire::decode(&value, value.len())
+            {
+                value = format!("the newest event is {newest}, and {forgotten} are forgotten")
+                    .into_bytes();
+            }
+        }
+        let entry = Entry { key, value, version, ..Entry::default() };
+        Self { entry, place, origin, event, protection, inputs: Inputs::default() }
+    }
+
+    pub(crate) fn is_delete(&self) -> bool {
+        self.entry.version == 0
+    }
+
+    /// The value as text shows it.
+    pub(crate) fn visible(&self) -> &[u8] {
+        sealed_values::visible(&self.entry.value, self.protection)
+    }
+
+    pub(crate) fn copied(&self) -> Copied<'_> {
+        let value = (!self.is_delete()).then_some(&self.entry.value[..]);
+        Copied { key: &self.entry.key, value, protection: self.protection, inputs: &self.inputs }
+    }
+
+    pub(crate) fn organization(&self) -> Option<&str> {
+        self.origin.as_ref()?.organization.as_deref()
+    }
+
+    pub(crate) fn application(&self) -> Option<&str> {
+        if let Cause::Call(application) = &self.origin.as_ref()?.cause {
+            Some(application)
+        } else {
+            None
+        }
+    }
+
+    pub(crate) fn proposal(&self) -> Option<Digest> {
+        let (Cause::Deployment(proposal) | Cause::Recovery(proposal)) = self.origin.as_ref()?.cause
+        else {
+            return None;
+        };
+        Some(proposal)
+    }
+
+    /// `put`, `delete`, `expiry` or `recovery`.
+    pub(crate) fn kind(&self) -> &'static str {
+        match self.origin.as_ref().map(|it| &it.cause) {
+            Some(Cause::Expiry) => "expiry",
+            Some(Cause::Recovery(_)) => "recovery",
+            _ if self.is_delete() => "delete",
+            _ => "put",
+        }
+    }
+
+    /// The whole line as JSON, as a row of a state or as a change.
+    pub(crate) fn json(&self, zone: &Zone, is_row: bool) -> Map<String, Value> {
+        let Copied { key, value, protection, .. } = self.copied();
+        sealed_values::object(key, value, protection, self.fields(zone, is_row))
+    }
+
+    /// The fields beside key and value. A row has those that `import` knows.
+    pub(crate) fn fields(&self, zone: &Zone, is_row: bool) -> Value {
+        let (height, version) = (self.place.position.height.0, self.entry.version);
+        let written = self.origin.as_ref().map(|origin| {
+            let mut fields = Map::new();
+            fields.insert("height".into(), height.into());
+            fields.insert("index".into(), self.place.position.index.into());
+            fields.insert("time".into(), zone.show(origin.time).into());
+            fields.insert("timestamp_ms".into(), origin.time.0.into());
+            fields.insert("organization".into(), self.organization().into());
+            fields.insert("client".into(), origin.signer.to_string().into());
+            fields.insert("application".into(), self.application().into());
+            fields.extend(self.proposal().map(|it| ("proposal".into(), it.to_string().into())));
+            fields
+        });
+        if is_row {
+            let mut fields = json!({"version": version, "mod_revision": height});
+            fields["written"] = written.into();
+            return fields;
+        }
+        let mut fields = written.unwrap_or_default();
+        fields.insert("change".into(), self.kind().into());
+        fields.insert("deleted".into(), self.is_delete().into());
+        fields.insert("version".into(), (version > 0).then_some(version).into());
+        if let Some((id, kind)) = &self.event {
+            fields.insert("event".into(), kind.as_str().into());
+            fields.insert("event_id".into(), id.to_string().into());
+        }
+        fields.into()
+    }
+
+    /// The cells of [`HISTORY`](conclave_records::sheet::HISTORY).
+    pub(crate) fn cells(&self, zone: &Zone) -> Vec<String> {
+        let origin = self.origin.as_ref();
+        let cells = [
+            Some(self.kind().to_owned()),
+            self.event.as_ref().map(|(_, kind)| kind.clone()),
+            (!self.is_delete()).then(|| self.entry.version.to_string()),
+            origin.map(|it| zone.show(it.time)),
+            self.organization().map(str::to_owned),
+            origin.map(|it| it.signer.to_string()),
+            self.application().map(str::to_owned),
+            Some(self.place.position.height.to_string()),
+            origin.map(|_| self.place.position.index.to_string()),
+        ];
+        cells.into_iter().map(Option::unwrap_or_default).collect()
+    }
+
+    /// The titles of [`Self::table_row`].
+    pub(crate) const TITLES: [&str; 9] = [
+        "time",
+        "organization",
+        "client",
+        "application",
+        "block",
+        "index",
+        "key",
+        "version",
+        "value",
+    ];
+
+    /// The line in a table, in which long texts are cut.
+    pub(crate) fn table_row(&self, zone: &Zone) -> [String; 9] {
+        let [kind, event, version, time, organization, client, application, block, index] =
+            self.cells(zone).try_into().expect("a history has nine last columns");
+        let short = |digits: String| digits.chars().take(DIGITS_SHOWN).collect::<String>();
+        let author = self
+            .proposal()
+            .map_or(organization, |it| format!("proposal {}", short(it.to_string())));
+        let mut value = cell(self.visible(), VALUE_SHOWN_MAX);
+        if self.event.is_some() {
+            value = format!("{} {value}", cell(event.as_bytes(), VALUE_SHOWN_MAX));
+        }
+        let name = |text: &[u8]| cell(text, NAME_SHOWN_MAX);
+        let version = if self.is_delete() { kind } else { version };
+        [
+            time,
+            name(author.as_bytes()),
+            short(client),
+            application,
+            block,
+            index,
+            name(&self.entry.key),
+            version,
+            value,
+        ]
+    }
+}

@@ -1,0 +1,81 @@
+//! Reads the ledger as it was, and what has changed in a period, from replicas or from an archive.
+
+mod copying;
+mod line;
+mod reader;
+mod spooled_text;
+mod when;
+
+pub(crate) use copying::{Lines, copy, spooled};
+pub(crate) use line::{Line, Opener};
+pub(crate) use reader::{Reader, full_block_warning};
+pub(crate) use spooled_text::SpooledText;
+pub(crate) use when::{When, Zone};
+
+use clap::Args;
+
+use super::common::archive_option::ArchiveOption;
+use super::common::observer::connect_or_observe;
+use super::common::{Common, closing};
+use super::copies::source::{Decryption, Source};
+use super::output::{Failure, note, warn};
+
+/// The options that all readings of the past have.
+#[derive(Debug, Args)]
+pub(crate) struct PastOptions {
+    /// The time zone of dates and times, such as Europe/Berlin [default: UTC]
+    #[arg(long, value_name = "ZONE", value_parser = Zone::parse)]
+    zone: Option<Zone>,
+    #[command(flatten)]
+    archive: ArchiveOption,
+}
+
+impl PastOptions {
+    pub(crate) fn are_given(&self) -> bool {
+        self.zone.is_some() || self.archive.is_given()
+    }
+
+    /// Refuses these options without `--at`.
+    pub(crate) fn needing(&self, at: Option<When>) -> Result<Option<When>, Failure> {
+        if at.is_none() && self.are_given() {
+            return Err(Failure::invalid(
+                "--zone and --archive need --at, such as --at 2026-12-31 or --at now",
+            ));
+        }
+        Ok(at)
+    }
+
+    /// Does `work` with a reader, and with a source that decrypts unless no replica is asked. Then prints what the reader has noted.
+    pub(crate) async fn read<T>(
+        &self,
+        common: &Common,
+        observer: Option<u16>,
+        decryption: &Decryption,
+        work: impl AsyncFnOnce(&mut Reader, Option<&Source>) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let (archive, zone) = (self.archive.source(common)?, self.zone.clone().unwrap_or_default());
+        let asks_replicas = archive.is_none() || decryption.decrypt;
+        let client =
+            if asks_replicas { Some(connect_or_observe(common, observer).await?) } else { None };
+        let source = client.as_ref().map(|it| Source::new(it, Vec::new(), decryption.clone()));
+        let run = async {
+            if let Some(source) = &source {
+                source.check_keys().await?;
+            }
+            let mut reader = match (archive, &client) {
+                (Some(archive), _) => Reader::of_archive(archive, zone).await?,
+                (None, client) => {
+                    Reader::of_cluster(client.as_ref().expect("it was connected"), zone).await?
+                }
+            };
+            let done = work(&mut reader, source.as_ref()).await;
+            reader.warnings().iter().for_each(|warning| warn(warning));
+            reader.notes().iter().filter(|_| done.is_ok()).for_each(|words| note(words));
+            done
+        };
+        match &client {
+            Some(client) => closing(client, run).await,
+            None => run.await,
+        }
+    }
+}
