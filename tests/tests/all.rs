@@ -41,6 +41,7 @@ mod monitoring;
 mod moved_replicas;
 mod normal_load;
 mod options;
+mod past;
 mod permissions;
 mod power_loss;
 mod processes;

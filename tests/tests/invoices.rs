@@ -278,7 +278,7 @@ pub(crate) fn drafts(numbers: Range<u64>, due_ms: u64) -> String {
     json!({"register": Vec::from_iter(numbers.map(draft))}).to_string()
 }
 
-fn gateway(cluster: &Cluster, client: usize, listen: &str) -> (Running, SocketAddr) {
+pub(crate) fn gateway(cluster: &Cluster, client: usize, listen: &str) -> (Running, SocketAddr) {
     let mut command = Command::new(binaries::conclave());
     command.arg("--home").arg(cluster.client_home(client));
     command.args([

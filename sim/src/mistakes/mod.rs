@@ -13,6 +13,7 @@ mod headers;
 mod lost_journals;
 mod members;
 mod modules;
+mod past;
 mod proofs;
 mod pruning;
 mod reads;
@@ -233,6 +234,7 @@ pub fn all() -> impl Iterator<Item = &'static Mistake> {
     ALL.iter()
         .chain(members::ALL)
         .chain(headers::ALL)
+        .chain(past::ALL)
         .chain(proofs::ALL)
         .chain(voters::ALL)
         .chain(reads::ALL)

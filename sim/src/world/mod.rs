@@ -10,6 +10,7 @@ pub(crate) mod browsing;
 pub mod collusion;
 pub(crate) mod lost_journals;
 mod members;
+pub(crate) mod past;
 mod proving;
 mod quiet;
 pub(crate) mod seals;
@@ -23,6 +24,7 @@ mod waiters;
 use self::browsing::Visitor;
 use self::lost_journals::LostJournals;
 use self::members::Changing;
+use self::past::PastReader;
 use self::seals::Sealing;
 use self::slow_links::SlowRun;
 use self::slow_primaries::SlowPrimaries;
@@ -110,6 +112,7 @@ pub struct World<E: Simulated = Pbft> {
     clients: Vec<Client>,
     hostile: Vec<HostileClient>,
     visitor: Option<Visitor>,
+    past_reader: PastReader,
     /// The operators and their plans, in a run whose members change.
     changing: Option<Changing>,
     /// The owners' work on a sealed prefix, once it has begun.
@@ -212,7 +215,7 @@ impl<E: Simulated> World<E> {
         }
         for (node, retention) in nodes.iter_mut().zip(&plan.retentions) {
             node.retention = *retention;
-            node.archive = (retention.is_some() && node.id.0 % 2 == 1).then(Default::default);
+            node.archive = (retention.is_some() && node.id % 2 == 1).then(Default::default);
         }
         for (id, names) in &plan.traitors {
             nodes[usize::from(*id)].traitor = Some(Traitor::playing(&mut random, names));
@@ -244,6 +247,7 @@ impl<E: Simulated> World<E> {
         let told_by = plan.heal_at + STORY;
         let story = plan.story.and_then(|(tale, random)| E::told(tale.tell, random));
         let mut world = Self {
+            past_reader: PastReader::new(plan.seed),
             visitor: Visitor::of(plan.seed, &fabric.genesis, splices),
             fabric,
             nodes,
@@ -308,6 +312,9 @@ impl<E: Simulated> World<E> {
             self.keep_primary();
             self.tell();
             self.lose_journals();
+            if self.past_reader.is_due(self.fabric.now) {
+                self.past_reader.read(&mut self.fabric, &self.nodes);
+            }
             if let Some(visitor) = self.visitor.as_mut().filter(|it| it.is_due(self.fabric.now)) {
                 visitor.visit(&mut self.fabric, &self.nodes);
             }
@@ -789,6 +796,7 @@ impl<E: Simulated> World<E> {
 
     /// Compares ledgers, rows and histories at the end of a run.
     fn judge(&mut self) {
+        self.past_reader.read(&mut self.fabric, &self.nodes);
         self.visitor.iter_mut().for_each(|visitor| visitor.visit(&mut self.fabric, &self.nodes));
         for node in &self.nodes {
             let is_judged =

@@ -13,6 +13,7 @@ mod applications;
 mod calls;
 mod corpus;
 mod mutate;
+mod past;
 mod proofs;
 mod seals;
 mod segments;

@@ -77,6 +77,7 @@ fn seed(genesis: &Genesis) -> Vec<u8> {
     record(2, wire::encode(&target));
     let row = RowProof::read(&state, &RowName::LowestAnchor).expect("memory does not fail");
     record(3, wire::encode(&(RowName::LowestAnchor, row)));
+    record(4, wire::encode(&RowProof::read_event_prefixes(&state).expect("memory does not fail")));
     content
 }
 

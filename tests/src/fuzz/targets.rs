@@ -92,6 +92,8 @@ pub fn targets() -> Vec<Target> {
         encoded::<NodeFrame>("node-frame", &maker.node_frames()),
         encoded("browse-query", &maker.queries()),
         encoded("browse-reply", &maker.browse_replies()),
+        encoded("past-query", &super::past::queries()),
+        encoded("past-reply", &super::past::replies(&maker)),
         requests(&maker),
         bundled_requests(&maker),
         outcomes(),

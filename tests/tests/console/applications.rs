@@ -189,18 +189,40 @@ fn a_table_is_a_grid_whose_download_is_the_export() {
     );
     browser.open(&format!("{}#applications/invoices", page.url()));
     browser.click("button.rows");
-    browser.until_text("dialog", "Rows 1 to 100,");
+    browser.until_text(".tabled", "Rows 1 to 100.");
     browser.until_text(".sheet", "acme/10\tacme\tglobex\t100\t");
-    browser.screenshot("rows");
+    browser.inspect("rows");
     browser.click("button.following");
-    browser.until_text("dialog", "Rows 101 to 130,");
+    browser.until_text(".tabled", "Rows 101 to 130.");
     browser.run(KEEP_DOWNLOAD);
-    browser.click("dialog .main");
-    browser.until_text("dialog", "Saved invoices-inv-rows.csv.");
+    browser.click(".tabled .main");
+    browser.until_text(".tabled", "Saved invoices-inv-rows.csv");
     let exported = cluster
         .conclave(0, &["export", "invoices/inv/rows/", "--layout", "csv", "--out", "-"])
         .succeeds();
     assert_eq!(browser.value("saved.text()").as_str(), exported.stdout.strip_prefix('\u{feff}'));
+
+    let before = cluster.height();
+    cluster.conclave(1, &["call", "invoices", r#"{"accept":["acme/130"]}"#]).succeeds();
+    let enter = |name: &str, text: &str, event: &str| {
+        browser.run(&format!(
+            "const it = document.querySelector('[name={name}]'); it.value = '{text}'; it.dispatchEvent(new Event('{event}'))"
+        ));
+    };
+    enter("filter", "acme/13", "input");
+    browser.until_text(".tabled", "Rows 1 to 2.");
+    browser.until_text(".sheet", "accepted");
+    enter("at", "01/02/2026", "change");
+    browser.until_text(".tabled", "write 2026-02-01 or 2026-01-02");
+    enter("at", &format!("block:{before}"), "change");
+    browser.until_text(".tabled", &format!("Rows 1 to 2, after block {before}."));
+    assert!(
+        !browser.text(".sheet").contains("accepted")
+            && browser.text(".sheet").contains("Written by")
+    );
+    browser.inspect("rows-past");
+    browser.click(".sheet tbody tr:last-child td:nth-child(2)");
+    browser.until_text("h1", "has two versions");
     assert_eq!(browser.complaints(), [""; 0]);
 }
 

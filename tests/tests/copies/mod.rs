@@ -1,6 +1,7 @@
 //! `conclave export` and `conclave mirror`.
 
 mod export;
+mod history;
 mod mirror;
 mod sums;
 

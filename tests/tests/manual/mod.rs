@@ -8,6 +8,7 @@ mod first_month;
 mod links;
 mod machines;
 mod members;
+mod past;
 mod sealed;
 mod security;
 mod tutorial;

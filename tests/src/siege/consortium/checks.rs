@@ -29,13 +29,14 @@ pub(super) fn prepare(world: &World) {
     });
 }
 
-pub(super) fn all(world: &World) -> [(&'static str, Verdict); 7] {
+pub(super) fn all(world: &World) -> [(&'static str, Verdict); 8] {
     [
         ("seals", markers(world)),
         ("logs", panics(world)),
         ("receipts", receipts(world)),
         ("audit", audit(world)),
         ("archive", archive(world)),
+        ("past", super::past::check(world)),
         // `doctor` rightly reports the changes of the leader for a minute after the steps have caused them.
         ("doctor", doctor(world, wait::DEADLINE)),
         ("waits", world.timeline.check()),
@@ -135,7 +136,7 @@ pub(super) fn require(holds: bool, fault: impl FnOnce() -> String) -> Result<(),
 }
 
 /// Runs a script whose work grows with the length of the siege.
-fn run_at_length(world: &World, shell: &Shell, script: &str) -> Result<Outcome, String> {
+pub(super) fn run_at_length(world: &World, shell: &Shell, script: &str) -> Result<Outcome, String> {
     succeeded(shell.attempt_within(world.ledger_deadline(), script))
 }
 

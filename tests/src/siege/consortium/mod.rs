@@ -21,6 +21,7 @@ mod founding;
 mod loads;
 mod member;
 mod organization;
+mod past;
 mod steps;
 #[cfg(test)]
 mod tests;
