@@ -24,6 +24,7 @@ mod demo;
 mod deployments;
 mod dry_run;
 mod events;
+mod export;
 #[doc(hidden)]
 pub mod for_demo;
 mod gateway;
@@ -32,6 +33,7 @@ mod health;
 mod help;
 pub mod import;
 mod keys;
+mod mirror;
 pub mod output;
 mod past;
 mod project;
@@ -105,9 +107,9 @@ enum Command {
     /// Writes the records of a CSV or JSON-lines file, each exactly once
     Import(import::Import),
     /// Writes the keys under a prefix to a CSV or JSON-lines file, as of one revision
-    Export(copies::export::Export),
+    Export(export::Export),
     /// Keeps a table of PostgreSQL equal to the keys under a prefix
-    Mirror(copies::mirror::Mirror),
+    Mirror(mirror::Mirror),
     /// Serves etcd's API, so that etcd's tools and libraries work with this cluster
     Gateway(gateway::Gateway),
     /// Lists every version of a key with its author, time and block, and checks that none is missing

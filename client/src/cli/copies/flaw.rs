@@ -11,7 +11,7 @@ pub(crate) enum Flaw {
 }
 
 impl Flaw {
-    pub(super) const ALL: [Self; 5] = [
+    pub(crate) const ALL: [Self; 5] = [
         Self::SealedValue,
         Self::MalformedJson,
         Self::UnfitInput,
@@ -20,13 +20,13 @@ impl Flaw {
     ];
 
     /// The flaw of a value that is not JSON, if it was meant to be an object. A sum over a field would skip it.
-    pub(super) fn of_text(value: &[u8]) -> Option<Self> {
+    pub(crate) fn of_text(value: &[u8]) -> Option<Self> {
         let value = value.strip_prefix("\u{feff}".as_bytes()).unwrap_or(value);
         value.trim_ascii_start().starts_with(b"{").then_some(Self::MalformedJson)
     }
 
     /// The words in the row.
-    pub(super) fn mark(self) -> &'static str {
+    pub(crate) fn mark(self) -> &'static str {
         match self {
             Self::SealedValue => "sealed value",
             Self::MalformedJson => "malformed JSON",

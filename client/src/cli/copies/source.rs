@@ -45,9 +45,9 @@ pub(crate) struct Source {
 #[derive(Clone, Default)]
 pub(crate) struct Inputs {
     /// The value as its writer has spelled it, if that had to be rewritten.
-    pub(super) original: Option<String>,
+    pub(crate) original: Option<String>,
     pub(crate) has_plaintext: bool,
-    pub(super) flaw: Option<Flaw>,
+    pub(crate) flaw: Option<Flaw>,
 }
 
 impl Decryption {
@@ -116,7 +116,7 @@ impl Source {
     }
 
     /// The digest of the secrets with which it decrypts now; `None` if it does not decrypt.
-    pub(super) async fn secrets(&self) -> Result<Option<Digest>, ClientError> {
+    pub(crate) async fn secrets(&self) -> Result<Option<Digest>, ClientError> {
         if self.decryption.decrypt {
             self.opener.secrets_digest().await.map(Some)
         } else {
@@ -125,7 +125,7 @@ impl Source {
     }
 
     /// The pages at a revision, by default the current one.
-    pub(super) fn pages(&self, revision: Option<Revision>) -> Pages<'_> {
+    pub(crate) fn pages(&self, revision: Option<Revision>) -> Pages<'_> {
         self.client.pages(PageQuery::first(&Range {
             revision,
             ..Range::new(KeyRange::prefix(&self.prefix[..]))

@@ -21,9 +21,9 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt as _;
 use std::time::Duration;
 
-use super::source::{Decryption, Source};
 use crate::cli::common::observer::connect_or_observe;
 use crate::cli::common::{Common, closing};
+use crate::cli::copies::source::{Decryption, Source};
 use crate::cli::output::{Failure, note, warn};
 use crate::cli::past::{When, Zone};
 use claim::{Claim, Name};

@@ -10,10 +10,10 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::PathBuf;
 
-use super::destination::Destination;
-use super::source::{Decryption, Source};
-use super::spool::Spool;
 use crate::cli::common::{Common, closing};
+use crate::cli::copies::destination::Destination;
+use crate::cli::copies::source::{Decryption, Source};
+use crate::cli::copies::spool::Spool;
 use crate::cli::import::meter::Meter;
 use crate::cli::output::{Failure, Format, note, print_json, warn};
 use crate::cli::past::{PastOptions, When, copy};
