@@ -94,19 +94,20 @@ impl Archive {
         sink: &mut dyn FnMut(Page) -> bool,
     ) -> Result<(), ArchiveError> {
         let mut pager = Pager { page: Page::default(), bytes: 0, sink, is_wanted: true };
-        match selection {
-            Selection::Rows { keys, at } => self.rows(genesis, keys, *at, &mut pager)?,
-            Selection::Period { keys, from, through } => {
+        let (keys, last) = (selection.keys(), selection.height());
+        match selection.first_place() {
+            None => self.rows(genesis, keys, last, &mut pager)?,
+            Some(from) => {
                 let first = from.position.height.max(Sequence(1));
-                self.scan(genesis, keys, (first, *through), &mut |changed| {
-                    let start = Place { position: changed.position, step: 0 };
-                    if !changed.unlisted.is_empty() && start >= *from {
+                self.scan(genesis, keys, (first, last), &mut |changed| {
+                    let start = Place::new(changed.position, 0);
+                    if !changed.unlisted.is_empty() && start >= from {
                         pager.page.full_votes.push(changed.position);
                     }
                     changed
                         .changes
                         .into_iter()
-                        .filter(|it| it.place >= *from)
+                        .filter(|it| it.place >= from)
                         .for_each(|it| pager.push(it));
                     pager.check()
                 })?;

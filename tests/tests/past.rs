@@ -1,9 +1,9 @@
 //! The keys at a date and the changes of a period, from real replicas, observers and archives.
 
 use crate::archive::{name_archive, wait_archived};
-use crate::pruning::{prune_through, pruning_after};
+use crate::pruning::{pruning_after, wait_for_floor_above};
 use crate::sealed::{self, sh};
-use conclave_tests::{Cluster, Setup, http, wait};
+use conclave_tests::{Cluster, Setup, Workload, http, wait};
 use serde_json::{Value, json};
 
 /// Writes `t/a` twice, `t/b` and `t/c`, and deletes them all. `first`, `second` and `gone` get the blocks, and `between` a time.
@@ -28,14 +28,14 @@ fn printed(cluster: &Cluster, script: &str) -> String {
 /// Checks the story as it is read with these options.
 #[track_caller]
 fn assert_story(cluster: &Cluster, options: &str) {
-    for at in ["block:$(<first)", "$(<between)"] {
+    for at in ["block:$(cat first)", "$(cat between)"] {
         assert_eq!(
             printed(cluster, &format!("client 1 get t/ --prefix --at {at} {options}")),
             FIRST
         );
     }
     assert_eq!(
-        printed(cluster, &format!("client 1 get t/ --prefix --at block:$(<gone) {options}")),
+        printed(cluster, &format!("client 1 get t/ --prefix --at block:$(cat gone) {options}")),
         ""
     );
     assert_eq!(
@@ -43,7 +43,7 @@ fn assert_story(cluster: &Cluster, options: &str) {
         CHANGES
     );
     let period = format!(
-        "client 1 history t/ --prefix --since $(<between) --until block:$(<second) {options} {SUMMARY}"
+        "client 1 history t/ --prefix --since $(cat between) --until block:$(cat second) {options} {SUMMARY}"
     );
     assert_eq!(printed(cluster, &period), "t/a acme put\nt/c globex put\n");
 }
@@ -53,10 +53,10 @@ fn deleted_keys_are_read_at_a_date_listed_with_their_authors_and_brought_back() 
     let cluster = Cluster::start();
     sh(&cluster, STORY).succeeds();
     assert_story(&cluster, "");
-    sh(&cluster, "client 0 get t/a --at $(<between)")
+    sh(&cluster, "client 0 get t/a --at $(cat between)")
         .succeeds()
         .says(&["lies between block", "agreed"]);
-    let row = sh(&cluster, "client 0 get t/b --at block:$(<first) --zone Asia/Kolkata -w json")
+    let row = sh(&cluster, "client 0 get t/b --at block:$(cat first) --zone Asia/Kolkata -w json")
         .succeeds()
         .json();
     assert_eq!((&row["written"]["organization"], &row["version"]), (&json!("globex"), &json!(1)));
@@ -64,14 +64,14 @@ fn deleted_keys_are_read_at_a_date_listed_with_their_authors_and_brought_back() 
     assert_eq!(
         printed(
             &cluster,
-            "client 0 get t/ --prefix --at block:$(<second) --limit 2 -w json | jq -c '[.count, .more]'"
+            "client 0 get t/ --prefix --at block:$(cat second) --limit 2 -w json | jq -c '[.count, .more]'"
         ),
         "[2,true]\n"
     );
 
     let sheet = printed(
         &cluster,
-        "client 0 export t/ --at block:$(<second) --out t.csv; cut -d, -f1-4,6 t.csv",
+        "client 0 export t/ --at block:$(cat second) --out t.csv; cut -d, -f1-4,6 t.csv",
     );
     assert_eq!(
         Vec::from_iter(sheet.lines()),
@@ -100,11 +100,11 @@ fn deleted_keys_are_read_at_a_date_listed_with_their_authors_and_brought_back() 
         "{proven}"
     );
 
-    let undo = "client 0 export t/ --at block:$(($(<gone) - 1)) --out undo.jsonl; client 0 import undo.jsonl >&2; client 0 get t/ --prefix --print-value-only";
+    let undo = "client 0 export t/ --at block:$(($(cat gone) - 1)) --out undo.jsonl; client 0 import undo.jsonl >&2; client 0 get t/ --prefix --print-value-only";
     assert_eq!(printed(&cluster, undo), "{\"amount\":300}\n{\"amount\":-20}\n=1+1\n");
 
     for (line, code, words) in [
-        ("get t/a --at 01/02/2026", 3, "write 2026-02-01 or 2026-01-02"),
+        ("get t/a --at 01/02/2026", 128, "write 2026-02-01 or 2026-01-02"),
         ("get t/a --at $(date -u -d '1 hour' +%F)", 1, "has not reached"),
         ("get t/a --at 2001-01-01", 1, "the ledger begins at"),
         ("get t/a --at block:999999", 1, "the ledger ends at block"),
@@ -121,19 +121,19 @@ fn a_replica_with_an_altered_block_is_named_and_never_believed_alone() {
     sh(&cluster, STORY).succeeds();
     cluster.wait_settled(cluster.height());
     cluster.nodes[0].stop();
-    sh(&cluster, "conclave-traitor alter --home net/node0 --height $(<first) --old=-20 --new=-99")
-        .succeeds();
+    sh(&cluster, "conclave-traitor alter --home net/node0 $(cat first) :-20 :-99").succeeds();
     cluster.nodes[0].start();
     cluster.wait_ready();
     cluster.nodes[3].stop();
     wait::until("the liar to be among the first that are asked", || {
-        let read = sh(&cluster, "client 1 get t/ --prefix --at block:$(<first)").succeeds();
+        let read = sh(&cluster, "client 1 get t/ --prefix --at block:$(cat first)").succeeds();
         assert_eq!(read.stdout, FIRST);
         read.stderr.contains("left out or invented a change").then_some(()).ok_or(read.stderr)
     });
     cluster.nodes[2].stop();
     let failed =
-        sh(&cluster, "client 1 export t/ --at block:$(<first) --out t.csv --timeout 3s").exits(2);
+        sh(&cluster, "client 1 export t/ --at block:$(cat first) --out t.csv --timeout 3s")
+            .exits(2);
     failed.says(&["disagree", "--archive"]);
     assert!(!cluster.scratch("t.csv").exists());
 }
@@ -147,12 +147,13 @@ fn what_the_voters_have_pruned_is_an_error_and_an_observer_or_an_archive_has_it(
     });
     name_archive(&cluster, 0, "../../archive");
     sh(&cluster, "conclave-node archive init --home net/node0").succeeds();
-    cluster.voters.clone().into_iter().for_each(|id| cluster.nodes[id].start());
+    cluster.start_all();
     cluster.wait_ready();
-    prune_through(&cluster, "load", cluster.height());
-    cluster.nodes[observer].start();
+    let (load, written) = (Workload::start(cluster.client_home(1), "load", 2), cluster.height());
+    cluster.voters.iter().for_each(|id| wait_for_floor_above(&cluster.nodes[*id], written));
+    assert!(load.finish().failed.is_empty());
     for line in
-        ["get t/a --at block:$(<first)", "export t/ --at now --out t.csv", "history t/ --prefix"]
+        ["get t/a --at block:$(cat first)", "export t/ --at now --out t.csv", "history t/ --prefix"]
     {
         let failed = sh(&cluster, &format!("client 1 {line}")).exits(1);
         assert_eq!(
@@ -218,12 +219,12 @@ fn old_sealed_values_are_opened_only_for_their_readers() {
     sh(&cluster, "client 0 put deals/1 31415926 -w json | jq .height >first; client 0 del deals/1")
         .succeeds();
     for (line, is_open) in [
-        ("1 get deals/1 --at block:$(<first)", true),
-        ("2 get deals/ --prefix --at block:$(<first)", false),
+        ("1 get deals/1 --at block:$(cat first)", true),
+        ("2 get deals/ --prefix --at block:$(cat first)", false),
         ("1 history deals/ --prefix", false),
         ("1 history deals/ --prefix --decrypt", true),
         ("2 history deals/ --prefix --decrypt", false),
-        ("1 export deals/ --at block:$(<first) --layout csv --out -", false),
+        ("1 export deals/ --at block:$(cat first) --layout csv --out -", false),
     ] {
         let text = printed(&cluster, &format!("client {line}"));
         assert_eq!(
@@ -233,10 +234,10 @@ fn old_sealed_values_are_opened_only_for_their_readers() {
         );
     }
     assert_eq!(
-        sh(&cluster, "client 2 get deals/1 --at block:$(<first) || echo refused").stdout,
+        sh(&cluster, "client 2 get deals/1 --at block:$(cat first) || echo refused").stdout,
         "refused\n"
     );
-    let undo = "client 1 export deals/ --at block:$(<first) --decrypt --out undo.jsonl; stat -c %a undo.jsonl
+    let undo = "client 1 export deals/ --at block:$(cat first) --decrypt --out undo.jsonl; stat -c %a undo.jsonl
         client 1 import undo.jsonl >&2; client 0 get deals/1 --print-value-only; client 2 get deals/ --prefix --print-value-only";
     assert_eq!(printed(&cluster, undo), "600\n31415926\n(sealed)\n");
 }

@@ -29,7 +29,7 @@ pub(crate) fn pruning_after(setup: Setup, first_run: impl FnOnce(&mut Cluster)) 
     cluster
 }
 
-fn wait_for_floor_above(node: &Node, height: u64) {
+pub(crate) fn wait_for_floor_above(node: &Node, height: u64) {
     wait::until("the floor to rise", || match node.status_number("floor")? {
         floor if floor > height => Ok(()),
         floor => Err(format!("it is {floor}, and not above {height}")),

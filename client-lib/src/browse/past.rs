@@ -27,12 +27,7 @@ impl Browser {
             agreed = self.agreed_page(selection, limit).await;
         }
         let Some(AgreedPage { mut page, witnesses, dissenters, .. }) = agreed else {
-            return Err(self.past_unavailable(&match selection {
-                Selection::Rows { at, .. } => format!("the keys as of block {at}"),
-                Selection::Period { from, through, .. } => {
-                    format!("the changes of blocks {} to {through}", from.position.height)
-                }
-            }));
+            return Err(self.past_unavailable(&selection.to_string()));
         };
         self.replicas.sort_by_key(|replica| !witnesses.contains(replica));
         for replica in dissenters {
@@ -59,9 +54,12 @@ impl Browser {
         !self.replicas_may_lie() || self.client.observes()
     }
 
+    fn witnesses_needed(&self) -> usize {
+        if self.takes_one_word() { 1 } else { self.chain.members().sizes().f_plus_one() }
+    }
+
     async fn agreed_page(&mut self, selection: &Selection, limit: u32) -> Option<AgreedPage> {
-        let members = self.chain.members();
-        let needed = if self.takes_one_word() { 1 } else { members.sizes().f_plus_one() };
+        let (members, needed) = (self.chain.members(), self.witnesses_needed());
         let mut unasked = self.voters();
         unasked.sort_by_key(|it| (!self.is_own(it), !members.contains(it)));
         let (mut tally, mut replies) = (PastTally::new(selection), JoinSet::new());
@@ -109,10 +107,13 @@ impl Browser {
         } else {
             ""
         };
-        let reasons = if self.failures.is_empty() {
-            "the replicas disagree".to_owned()
-        } else {
-            self.reasons()
+        let others = self.voters().into_iter().filter(|it| !self.failures.contains_key(&it.id));
+        let reasons = match (self.failures.is_empty(), others.count()) {
+            (true, _) => "the replicas disagree".to_owned(),
+            (false, count) if count >= self.witnesses_needed() => {
+                format!("{}, and the others disagree", self.reasons())
+            }
+            (false, _) => self.reasons(),
         };
         let observer = if self.client.observes() {
             ""

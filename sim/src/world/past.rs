@@ -81,7 +81,7 @@ impl PastReader {
             return;
         };
         let store =
-            node.ledger().scan(Table::Store, b"", None, usize::MAX).expect("memory can be read");
+            node.ledger.scan(Table::Store, b"", None, usize::MAX).expect("memory can be read");
         let rows = store.into_iter().map(|(key, row)| {
             let row = Row::parse(&row).expect("a sound replica has whole rows");
             (key, (row.version, row.value.to_vec()))

@@ -206,7 +206,7 @@ fn a_table_is_a_grid_whose_download_is_the_export() {
     cluster.conclave(1, &["call", "invoices", r#"{"accept":["acme/130"]}"#]).succeeds();
     let enter = |name: &str, text: &str, event: &str| {
         browser.run(&format!(
-            "const it = document.querySelector('[name={name}]'); it.value = '{text}'; it.dispatchEvent(new Event('{event}'))"
+            "Object.assign(document.querySelector('[name={name}]'), {{ value: '{text}' }}).dispatchEvent(new Event('{event}'))"
         ));
     };
     enter("filter", "acme/13", "input");

@@ -63,8 +63,8 @@ fn no_key_or_value_stops_a_history_and_it_keeps_its_beginning() {
     let Some(postgres) = Postgres::start() else { return };
     let cluster = Cluster::start_with(&Setup::raft());
     let count = write_odd(&cluster);
-    let height =
-        sh(&cluster, "client 0 del odd/ --prefix -w json").succeeds().json()["height"].clone();
+    let height = cluster.height() + 1;
+    sh(&cluster, "client 0 del odd/ --prefix").succeeds();
     once(&cluster, &postgres, "odd/").succeeds();
     let counts = "SELECT count(version), count(*), count(incomplete) = (SELECT incomplete FROM odd_history_mirror) FROM odd_history";
     assert_eq!(postgres.sql(counts), format!("{count}|{}|t", 2 * count));

@@ -54,7 +54,7 @@ impl<'a> HistoryTable<'a> {
         let hash = row.try_get::<_, &str>("block")?.parse().map_err(|_| claim.foreign(SUFFIX))?;
         let stored = Some(Progress {
             first: Sequence(number("first_height")?),
-            next: Place { position, step: number("next_step")? as u32 },
+            next: Place::new(position, number("next_step")? as u32),
             known: (Sequence(number("height")?), hash),
             since: row.try_get("since")?,
             decryption: row.try_get("options")?,
@@ -163,7 +163,7 @@ impl<'a> HistoryTable<'a> {
                 ($1, ($2::bigint[])[1], ($2::bigint[])[2], ($2::bigint[])[3], $3, $4, $5, $6, $7, now())
             WHERE {LINK} = to_regclass($8) AND ARRAY[next_height, next_index, next_step] = coalesce($9::bigint[], '{{NULL,NULL,NULL}}')"
         );
-        let place = |Place { position, step }| {
+        let place = |Place { position, step, .. }| {
             vec![position.height.0.cast_signed(), position.index.into(), step.into()]
         };
         let values: [&(dyn ToSql + Sync); _] = [

@@ -110,7 +110,7 @@ pub(crate) async fn copy(
         "incomplete": spool.incomplete(),
         "mark": reader.mark().to_string(),
     });
-    if let Selection::Period { from, .. } = selection {
+    if let Some(from) = selection.first_place() {
         summary["first_height"] = from.position.height.0.into();
         summary["more"] = more.into();
         summary["full_blocks"] = json!(reader.full_blocks);

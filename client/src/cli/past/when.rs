@@ -32,7 +32,6 @@ pub(crate) struct Zone(TimeZone);
 impl When {
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let text = text.trim().to_ascii_uppercase();
-        let is_number = |it: &str| !it.is_empty() && it.bytes().all(|it| it.is_ascii_digit());
         if text == "NOW" {
             return Ok(Self::Now);
         }
@@ -150,6 +149,10 @@ impl Zone {
     }
 }
 
+fn is_number(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|it| it.is_ascii_digit())
+}
+
 fn before(millisecond: i64) -> Moment {
     Moment::Before(Timestamp(millisecond.try_into().unwrap_or(0)))
 }
@@ -162,6 +165,9 @@ fn out_of_range(when: When) -> Failure {
 fn respelled(text: &str) -> Option<String> {
     let parts = Vec::from_iter(text.split([' ', 'T']).next()?.split(['/', '.', '-']));
     let [first, second, third] = parts[..] else { return None };
+    if !parts.iter().all(|it| is_number(it)) {
+        return None;
+    }
     let day = |year: &str, month: &str, day: &str| {
         Date::new(
             year.parse().ok().filter(|_| year.len() == 4)?,

@@ -18,6 +18,7 @@ use serde_bytes::ByteBuf;
 
 /// The place of a change in the ledger. Ordered as executed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Place {
     /// The request that made it.
     pub position: RequestPosition,
@@ -87,6 +88,12 @@ pub struct Changed {
 }
 
 impl Place {
+    /// This step of a request.
+    #[must_use]
+    pub fn new(position: RequestPosition, step: u32) -> Self {
+        Self { position, step }
+    }
+
     /// The place before all changes of this block.
     #[must_use]
     pub fn start_of(height: Sequence) -> Self {

@@ -47,6 +47,7 @@ pub struct Index<S, I = S> {
 
 /// What the next [write](Index::write) does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(hidden)]
 pub enum Step {
     /// Nothing, since the index has all blocks that it can have now.
     None,

@@ -6,9 +6,11 @@ use crate::execution::kv::call::KeyRange;
 use crate::execution::sessions::RequestPosition;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
+use std::fmt;
 
 /// A list of changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub enum Selection {
     /// The last put of each key that existed after a block, in the order of the keys.
     Rows {
@@ -30,6 +32,7 @@ pub enum Selection {
 
 /// A point within a [`Selection`].
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[non_exhaustive]
 pub enum Cursor {
     /// Of rows.
     Key(ByteBuf),
@@ -64,6 +67,12 @@ impl Selection {
         *height
     }
 
+    /// Where a period begins; `None` for rows.
+    #[must_use]
+    pub fn first_place(&self) -> Option<Place> {
+        if let Self::Period { from, .. } = self { Some(*from) } else { None }
+    }
+
     /// The part from this cursor on; `None` unless the cursor lies behind its beginning.
     #[must_use]
     pub fn rest(&self, cursor: &Cursor) -> Option<Self> {
@@ -76,6 +85,17 @@ impl Selection {
             _ => return None,
         }
         Some(rest)
+    }
+}
+
+impl fmt::Display for Selection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Rows { at, .. } => write!(f, "the keys as of block {at}"),
+            Self::Period { from, through, .. } => {
+                write!(f, "the changes of blocks {} to {through}", from.position.height)
+            }
+        }
     }
 }
 

@@ -75,7 +75,7 @@ export function rowsCard() {
       ? h("td.binary", { colspan: names.length }, `${counted(binary.bytes, "byte")}, SHA-256 `, h("code", { title: binary.sha256 }, hash(binary.sha256)), " ",
         h("button.link", { onclick: () => saveValue(key, name, binary) }, icon("down"), "Download"))
       : names.map((_, column) => h("td", { title: cells[column] }, foreign(cells[column] ?? "")));
-    const onclick = event => event.target.closest("a, button") || getSelection().toString() || history.click();
+    const onclick = event => event.target.closest("a, button") || getSelection().toString() || location.assign(history.href);
     return h("tr", { onclick }, h("td", history), values, written && [h("td", author(written)), h("td.soft", moment(written.timestamp_ms))]);
   }
 
