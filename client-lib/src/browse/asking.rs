@@ -78,7 +78,7 @@ impl fmt::Display for NoReply {
             Self::Indexing(through, true) => {
                 write!(
                     f,
-                    "has indexed only {through} blocks, since less than a tenth of its disk is free"
+                    "has indexed only {through} blocks, since its disk is nearly full"
                 )
             }
             Self::Unproven => f.write_str("sent a checkpoint that cannot be verified"),

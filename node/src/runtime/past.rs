@@ -154,7 +154,7 @@ impl PastThread {
 
     fn index(&mut self, slice: Duration) -> Result<Slice, StorageError> {
         let (index, start) = (self.server.index(), Instant::now());
-        let has_room = !self.storage.is_nine_tenths_full();
+        let has_room = !self.storage.is_nearly_full();
         let end = loop {
             match index.step() {
                 Ok(Step::Add) if !has_room => break Slice::DiskFull,

@@ -61,9 +61,11 @@ pub(crate) fn free_bytes(path: &Path) -> Option<u64> {
     Some(disk.f_bavail.saturating_mul(disk.f_frsize))
 }
 
-/// Whether less than a tenth of the disk that holds this path is free.
-pub(super) fn is_nine_tenths_full(path: &Path) -> bool {
-    rustix::fs::statvfs(path).is_ok_and(|disk| disk.f_bavail < disk.f_blocks / 10)
+/// Whether the disk that holds this path has less than 5 GiB free, and less than a tenth of its size.
+pub(super) fn is_nearly_full(path: &Path) -> bool {
+    rustix::fs::statvfs(path).is_ok_and(|disk| {
+        disk.f_bavail < disk.f_blocks / 10 && disk.f_bavail.saturating_mul(disk.f_frsize) < 5 << 30
+    })
 }
 
 /// Says that the disk of this database does not answer, if a write has taken too long.

@@ -200,9 +200,9 @@ impl std::fmt::Debug for RocksStorage {
 }
 
 impl RocksStorage {
-    /// Whether less than a tenth of its disk is free.
-    pub(crate) fn is_nine_tenths_full(&self) -> bool {
-        disk::is_nine_tenths_full(&self.path)
+    /// Whether the ledger needs what is left of its disk.
+    pub(crate) fn is_nearly_full(&self) -> bool {
+        disk::is_nearly_full(&self.path)
     }
 
     fn over(
