@@ -64,17 +64,21 @@ impl Archive {
                 (high, after) = (block.header.height.minus(1), Some(block.header.clone()));
             }
         }
-        let beyond = |side: &str, block: &BlockHeader| {
+        let beyond = |side: &str, block: &BlockHeader, advice: &str| {
             let (its, wanted) =
                 (conclave_config::date(block.timestamp), conclave_config::date(time));
             Cause::Gap.because(format!(
-                "the archive {side} with block {} of {its}, so it does not cover {wanted}",
+                "the archive {side} with block {} of {its}, so it does not cover {wanted}; {advice}",
                 block.height
             ))
         };
         match (before, after) {
-            (Some(before), None) => Err(beyond("ends", &before)),
-            (None, Some(after)) if after.height > Sequence(1) => Err(beyond("begins", &after)),
+            (Some(before), None) => {
+                Err(beyond("ends", &before, "the replicas have the later blocks"))
+            }
+            (None, Some(after)) if after.height > Sequence(1) => {
+                Err(beyond("begins", &after, "an earlier archive may have that"))
+            }
             (before, Some(after)) if before.as_ref().is_none_or(|it| it.hash() == after.parent) => {
                 Ok((before, after))
             }
@@ -125,11 +129,15 @@ impl Archive {
         pager: &mut Pager<'_>,
     ) -> Result<(), ArchiveError> {
         let first = self.first_block();
-        let snapshot =
-            self.snapshots()?.into_iter().rfind(|it| it.height <= at && it.height.next() >= first);
+        let mut usable = self.snapshots()?;
+        usable.retain(|it| it.height.next() >= first);
+        let snapshot = usable.iter().copied().rfind(|it| it.height <= at);
         if snapshot.is_none() && first > Sequence(1) {
+            let advice =
+                usable.first().map(|it| format!("; it has the keys from block:{} on", it.height));
             return Err(Cause::Gap.because(format!(
-                "the archive begins with block {first}, and has no snapshot from there up to block {at}"
+                "the archive begins with block {first}, and has no snapshot from there up to block {at}{}",
+                advice.unwrap_or_default()
             )));
         }
         let (base, mut latest) = (snapshot.map_or(Sequence(0), |it| it.height), Latest::default());

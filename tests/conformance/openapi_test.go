@@ -137,6 +137,9 @@ func (a api) historyAndBlocks() {
 	} {
 		require.Contains(a, a.get("/history?key="+query, ""), expected)
 	}
+	require.Contains(a, a.get(fmt.Sprint("/keys?prefix=&at=block:", height), ""), `"new"`)
+	require.Contains(a, a.get("/changes?key=k&zone=Europe/Berlin", ""), `"delete"`)
+	a.get("/keys?key=k&at=2999-01-01", "out_of_reach")
 	require.Equal(a, "[]", field(a.T, a.get("/blocks/1?from=1000&limit=1", ""), "transactions"))
 	for ; height > 0; height-- {
 		a.get(fmt.Sprint("/blocks/", height), "")

@@ -3,6 +3,7 @@
 use crate::archive::{name_archive, wait_archived};
 use crate::pruning::{pruning_after, wait_for_floor_above};
 use crate::sealed::{self, sh};
+use conclave_tests::postgres::Postgres;
 use conclave_tests::{Cluster, Setup, Workload, http, wait};
 use serde_json::{Value, json};
 
@@ -109,6 +110,8 @@ fn deleted_keys_are_read_at_a_date_listed_with_their_authors_and_brought_back() 
         ("get t/a --at 2001-01-01", 1, "the ledger begins at"),
         ("get t/a --at block:999999", 1, "the ledger ends at block"),
         ("get t/a --zone UTC", 3, "need --at"),
+        ("history t/a --zone UTC", 3, "needs a period"),
+        ("history t/ --prefix --since block:5 --until block:4", 3, "before it begins"),
         ("history t/ --prefix --since 2020-02-01 --until 2020-01-01", 3, "before it begins"),
     ] {
         assert_eq!(sh(&cluster, &format!("client 0 {line}")).exits(code).says(&[words]).stdout, "");
@@ -168,6 +171,14 @@ fn what_the_voters_have_pruned_is_an_error_and_an_observer_or_an_archive_has_it(
         (read.code == 0).then_some(()).ok_or(read.stderr)
     });
     assert_story(&cluster, &format!("--observer {observer}"));
+    sh(&cluster, &format!("client 1 history t/ --prefix --observer {observer}"))
+        .says(&["warning: the observer's last block"]);
+    if let Some(postgres) = Postgres::start() {
+        let mirror = format!("client 1 mirror t/ --history --no-follow --to '{}'", postgres.url());
+        sh(&cluster, &mirror).exits(1).says(&["has pruned", "--observer ID"]);
+        sh(&cluster, &format!("{mirror} --observer {observer}")).succeeds();
+        assert_eq!(postgres.sql("SELECT count(*) FROM t_history"), "7");
+    }
 
     wait_archived(&cluster.nodes[0], height);
     let lines = "--layout jsonl --out - | jq -c '[.key, .value, .version, .mod_revision]'";
@@ -183,6 +194,9 @@ fn what_the_voters_have_pruned_is_an_error_and_an_observer_or_an_archive_has_it(
         ),
         present
     );
+    sh(&cluster, "client 1 export u/ --at now --archive archive --out u.csv")
+        .succeeds()
+        .says(&["no authors or times: 1"]);
     sh(&cluster, "client 1 get t/a --at 2999-01-01 --archive archive")
         .exits(1)
         .says(&["the archive ends with block"]);
@@ -282,7 +296,7 @@ fn http_pages_through_one_state_and_decodes_events() {
         ("keys?key=a&at=1/2/2026", 400),
         ("keys?at=now", 400),
         ("keys?key=a&after=00", 400),
-        ("changes?key=a&until=2999-01-01", 404),
+        ("changes?key=a&until=2999-01-01", 409),
     ] {
         assert_eq!(get(path).0, status, "{path}");
     }

@@ -76,10 +76,7 @@ impl fmt::Display for NoReply {
             Self::Unavailable(why) => why.fmt(f),
             Self::Indexing(through, false) => write!(f, "has indexed only {through} blocks so far"),
             Self::Indexing(through, true) => {
-                write!(
-                    f,
-                    "has indexed only {through} blocks, since its disk is nearly full"
-                )
+                write!(f, "has indexed only {through} blocks, since its disk is nearly full")
             }
             Self::Unproven => f.write_str("sent a checkpoint that cannot be verified"),
             Self::Wrong(fault) => f.write_str(fault),

@@ -66,7 +66,8 @@ impl Browser {
         Ok(has_new)
     }
 
-    /// The hashes of some blocks, which are asked for together. Where replicas may lie, f+1 of them vouch for each.
+    /// The hashes of some blocks, which are asked for together. Where replicas may lie, f+1 of them vouch for each, or the
+    /// client's observer does.
     #[doc(hidden)]
     pub async fn block_hashes<const N: usize>(
         &mut self,
@@ -77,7 +78,7 @@ impl Browser {
             let found = self
                 .headers
                 .get(&height)
-                .filter(|it| it.mark > Mark::Reported || !self.replicas_may_lie());
+                .filter(|it| it.mark > Mark::Reported || self.takes_one_word());
             found
                 .map(|it| it.header.hash())
                 .ok_or_else(|| self.unavailable(&format!("block {height}")))

@@ -1,18 +1,20 @@
 //! Fetches the rows of a range of keys after any block, and its changes in a period, one page at a time.
 
 use conclave_consensus::clients::client::past_tally::{AgreedPage, PastTally};
+use conclave_consensus::clients::frames::browse_wire::Unavailable;
 use conclave_consensus::clients::frames::past_wire::{Query, Reply};
 use conclave_consensus::common::membership::Member;
 use conclave_consensus::execution::past::{Cause, Page, Selection};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::asking::{NoReply, ask_past};
 use super::{BrowseError, Browser, Mark};
 
-/// A page is much work, so at first only as many replicas are asked as have to agree. The others follow after this time.
-const HEDGE: Duration = Duration::from_secs(2);
+/// A page is much work, so at first only as many replicas are asked as have to agree. The others follow after the first time, or
+/// if a reply lags by the second one behind twice the time of another.
+const HEDGE: (Duration, Duration) = (Duration::from_secs(2), Duration::from_millis(400));
 
 impl Browser {
     /// The first page of a selection, with at most `limit` changes. [`Selection::rest`] goes on from it. Where replicas may lie,
@@ -63,7 +65,7 @@ impl Browser {
         let mut unasked = self.voters();
         unasked.sort_by_key(|it| (!self.is_own(it), !members.contains(it)));
         let (mut tally, mut replies) = (PastTally::new(selection), JoinSet::new());
-        let mut count = needed;
+        let (mut count, mut patience, start) = (needed, HEDGE.0, Instant::now());
         self.failures.clear();
         loop {
             for replica in unasked.drain(..count.min(unasked.len())) {
@@ -74,7 +76,8 @@ impl Browser {
                 });
             }
             count = usize::MAX;
-            let Ok(joined) = timeout(HEDGE, replies.join_next()).await else { continue };
+            let Ok(joined) = timeout(patience, replies.join_next()).await else { continue };
+            patience = start.elapsed() + HEDGE.1;
             let (replica, reply) = joined?.ok()?;
             let counted = reply.and_then(|reply| {
                 let Reply::Page(page) = reply else { return Err(NoReply::unfitting()) };
@@ -104,6 +107,8 @@ impl Browser {
             "upgrade the replicas, or "
         } else if has(|why| matches!(why, NoReply::Indexing(..))) {
             "try again later or with a longer --timeout, or "
+        } else if has(|why| matches!(why, NoReply::Unavailable(Unavailable::Behind(_)))) {
+            "try again later, or "
         } else {
             ""
         };
@@ -118,10 +123,10 @@ impl Browser {
         let observer = if self.client.observes() {
             ""
         } else {
-            " or an observer that has all blocks (--observer ID)"
+            "ask an observer that has all blocks (--observer ID), or "
         };
         let message = format!(
-            "cannot fetch {what}: {reasons}; {first}read an archive (--archive URL){observer}"
+            "cannot fetch {what}: {reasons}; {first}{observer}let `conclave get`, `export` or `history` read an archive (--archive URL)"
         );
         if self.is_hopeless() {
             BrowseError::NotFound(message)

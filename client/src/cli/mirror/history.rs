@@ -99,7 +99,13 @@ impl<'a> Historian<'a> {
     pub(super) async fn catch_up(&mut self) -> Result<Sequence, Error> {
         let mut browser = Browser::open(&self.source.client).await?;
         let tip = browser.locate(Moment::Now).await?.height;
-        if tip < self.progress().known.0 {
+        let known = self.progress().known.0;
+        if tip < known && self.source.client.observes() {
+            let why =
+                format!("the observer is only at block {tip}, and the table at block {known}");
+            return Err(BrowseError::Unavailable(why).into());
+        }
+        if tip < known {
             return Err(Error::went_back());
         }
         self.advance(&mut browser, tip).await?;
@@ -145,7 +151,11 @@ impl<'a> Historian<'a> {
                 Place::start_of(stored.first),
                 stored.next.position.height.min(stored.known.0),
             );
-            self.copy(browser, written, None).await?;
+            self.copy(browser, written, None).await.map_err(|it| {
+                it.with_remark(
+                    "other options of decryption make the mirror read all its rows again",
+                )
+            })?;
         } else if stored.secrets == secrets {
             return Ok(());
         } else if let Some((first, last)) = self.table.sealed_blocks().await? {

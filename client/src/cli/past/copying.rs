@@ -1,5 +1,6 @@
 //! Reads a whole selection as lines, and copies it to a file.
 
+use conclave_client_lib::text::thousands;
 use conclave_consensus::clients::frames::past_wire::CHANGES_MAX;
 use conclave_consensus::execution::past::Selection;
 use conclave_records::Layout;
@@ -13,7 +14,7 @@ use crate::cli::copies::destination::Destination;
 use crate::cli::copies::source::Source;
 use crate::cli::copies::spool::Spool;
 use crate::cli::import::meter::Meter;
-use crate::cli::output::Failure;
+use crate::cli::output::{Failure, warn};
 
 /// The lines of a selection, up to a limit.
 pub(crate) struct Lines<'a> {
@@ -81,14 +82,22 @@ pub(crate) async fn spooled(
         limit,
         source.map_or(Opener::Nothing, |it| Opener::Copy(it, |_| true)),
     );
+    let mut unattributed = 0;
     while let Some(page) = lines.next(reader).await? {
         for line in page {
+            unattributed += u64::from(line.origin.is_none());
             spool.push(
                 line.copied(),
                 || line.cells(&reader.zone).split_off(skipped),
                 || line.fields(&reader.zone, is_row),
             )?;
         }
+    }
+    if unattributed > 0 {
+        warn(&format!(
+            "rows of the archive's snapshot, which has no authors or times: {}; `conclave history --prefix --archive URL` lists those",
+            thousands(unattributed)
+        ));
     }
     Ok((spool, lines.more))
 }

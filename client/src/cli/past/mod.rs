@@ -35,6 +35,10 @@ impl PastOptions {
         self.zone.is_some() || self.archive.is_given()
     }
 
+    pub(crate) fn names_archive(&self) -> bool {
+        self.archive.is_given()
+    }
+
     /// Refuses these options without `--at`.
     pub(crate) fn needing(&self, at: Option<When>) -> Result<Option<When>, Failure> {
         if at.is_none() && self.are_given() {

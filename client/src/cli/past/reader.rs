@@ -24,6 +24,9 @@ pub(crate) struct Reader {
     edges: Vec<String>,
     /// The full blocks in which leases have ended.
     pub(crate) full_blocks: Vec<Sequence>,
+    observes: bool,
+    /// The observer's last block, if that had to stand for the present.
+    observed_tip: Option<Sequence>,
 }
 
 enum Backend {
@@ -46,7 +49,8 @@ pub(crate) struct Pages {
 
 impl Reader {
     pub(crate) async fn of_cluster(client: &Client, zone: Zone) -> Result<Self, Failure> {
-        Ok(Self::new(Backend::Cluster(Box::new(Browser::open(client).await?)), zone))
+        let backend = Backend::Cluster(Box::new(Browser::open(client).await?));
+        Ok(Self { observes: client.observes(), ..Self::new(backend, zone) })
     }
 
     pub(crate) async fn of_archive(source: ArchiveSource, zone: Zone) -> Result<Self, Failure> {
@@ -56,7 +60,8 @@ impl Reader {
     }
 
     fn new(backend: Backend, zone: Zone) -> Self {
-        Self { backend, zone, edges: Vec::new(), full_blocks: Vec::new() }
+        let (edges, full_blocks) = (Vec::new(), Vec::new());
+        Self { backend, zone, edges, full_blocks, observes: false, observed_tip: None }
     }
 
     /// The selection of these keys as they were at the end of `at`.
@@ -75,12 +80,15 @@ impl Reader {
         let reversed = |since| {
             Failure::invalid(format!("the period ends at {until}, before it begins at {since}"))
         };
-        if let Some(since) = since
-            && let (Moment::Before(start), Moment::Before(end)) =
-                (since.start(&self.zone)?, until.end(&self.zone)?)
-            && start >= end
-        {
-            return Err(reversed(since));
+        if let Some(since) = since {
+            let is_reversed = match (since.start(&self.zone)?, until.end(&self.zone)?) {
+                (Moment::Before(start), Moment::Before(end)) => start >= end,
+                (Moment::After(start), Moment::After(end)) => start >= end,
+                _ => false,
+            };
+            if is_reversed {
+                return Err(reversed(since));
+            }
         }
         let before = match since.map(|it| it.start(&self.zone)).transpose()?.zip(since) {
             None => Sequence(0),
@@ -126,6 +134,9 @@ impl Reader {
                 (located, if moment == Moment::Now { "the archive's end".to_owned() } else { edge })
             }
         };
+        if self.observes && moment == Moment::Now {
+            self.observed_tip = Some(located.height);
+        }
         let block = |height: Sequence, time: Timestamp| {
             format!("block {height} ({})", self.zone.show(time))
         };
@@ -199,12 +210,13 @@ impl Reader {
         }
     }
 
-    /// The replicas that were caught lying, and the blocks that may lack deletes.
+    /// The replicas that were caught lying, and what the result may lack.
     pub(crate) fn warnings(&self) -> Vec<String> {
         let suspects =
             if let Backend::Cluster(browser) = &self.backend { browser.suspects() } else { &[] };
         let suspects = suspects.iter().map(|suspect| format!("{suspect}; its reply was not used"));
-        suspects.chain(self.full_blocks.iter().map(|height| full_block_warning(*height))).collect()
+        let full_blocks = self.full_blocks.iter().map(|height| full_block_warning(*height));
+        suspects.chain(full_blocks).chain(self.observed_tip.map(observed_tip_warning)).collect()
     }
 
     /// Where the dates have fallen, and on whose word the result rests.
@@ -227,6 +239,12 @@ pub(crate) fn full_block_warning(height: Sequence) -> String {
     format!(
         "block {height} was full, and may not list all keys whose lease ended in it; compare the keys at block:{} and block:{height}",
         height.minus(1)
+    )
+}
+
+fn observed_tip_warning(height: Sequence) -> String {
+    format!(
+        "the observer's last block, {height}, stands for now, and the voters may be further; name a time or a block to be sure of the end"
     )
 }
 

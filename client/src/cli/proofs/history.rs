@@ -53,7 +53,7 @@ pub(crate) struct HistoryCommand {
 impl HistoryCommand {
     pub(crate) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
         let key = self.typed.key(&self.key)?;
-        if self.period.is_given() {
+        if self.period.is_given()? {
             return self.period.run(common, key, self.limit.filter(|it| *it > 0)).await;
         }
         let client = common.connect()?;

@@ -42,14 +42,18 @@ pub(super) struct Period {
 }
 
 impl Period {
-    pub(super) fn is_given(&self) -> bool {
+    pub(super) fn is_given(&self) -> Result<bool, Failure> {
         let Self { prefix, since, until, out, observer, past, decryption, .. } = self;
-        *prefix
+        let is_given = *prefix
             || since.or(*until).is_some()
             || out.is_some()
             || observer.is_some()
-            || past.are_given()
-            || decryption.decrypt
+            || past.names_archive()
+            || decryption.decrypt;
+        if !is_given && past.are_given() {
+            return Err(Failure::invalid("--zone needs a period, such as --since 2026-03-01"));
+        }
+        Ok(is_given)
     }
 
     pub(super) async fn run(

@@ -139,6 +139,18 @@ mod tests {
     }
 
     #[test]
+    fn a_liar_cannot_move_a_reader_beyond_its_period() {
+        let (from, through) = (Place::default(), Sequence(7));
+        let selection = Selection::Period { keys: KeyRange::prefix([]), from, through };
+        let liar = crate::execution::executor::fixture::genesis().membership.members[0].clone();
+        for (height, is_possible) in [(7, true), (8, false)] {
+            let next = Some(Cursor::Place(Place::start_of(Sequence(height))));
+            let page = Page { next, ..Page::default() };
+            assert_eq!(PastTally::new(&selection).count(liar.clone(), page), is_possible);
+        }
+    }
+
+    #[test]
     fn a_page_has_to_advance_and_to_stay_within_its_end() {
         assert_eq!(tally(&["|", "|"], true), None);
         assert_eq!(tally(&["az|b", "a|b"], true), None);

@@ -73,15 +73,21 @@ impl Selection {
         if let Self::Period { from, .. } = self { Some(*from) } else { None }
     }
 
-    /// The part from this cursor on; `None` unless the cursor lies behind its beginning.
+    /// The part from this cursor on; `None` unless the cursor lies behind its beginning, and within it.
     #[must_use]
     pub fn rest(&self, cursor: &Cursor) -> Option<Self> {
         let mut rest = self.clone();
         match (&mut rest, cursor) {
-            (Self::Rows { keys, .. }, Cursor::Key(key)) if **key > keys.from => {
+            (Self::Rows { keys, .. }, Cursor::Key(key))
+                if **key > keys.from && keys.contains(key) =>
+            {
                 keys.from = key.to_vec();
             }
-            (Self::Period { from, .. }, Cursor::Place(place)) if place > from => *from = *place,
+            (Self::Period { from, through, .. }, Cursor::Place(place))
+                if place > from && place.position.height <= *through =>
+            {
+                *from = *place;
+            }
             _ => return None,
         }
         Some(rest)

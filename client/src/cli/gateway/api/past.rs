@@ -73,12 +73,15 @@ impl Asked {
                 Span::Period(since, until) => reader.period(keys, since, until).await,
             };
         };
-        let whole = match span {
-            Span::At(_) => Selection::Rows { keys, at: height },
-            Span::Period(..) => Selection::Period { keys, from: Place::default(), through: height },
+        let (whole, end) = match span {
+            Span::At(at) => (Selection::Rows { keys, at: height }, Some(at)),
+            Span::Period(_, until) => {
+                (Selection::Period { keys, from: Place::default(), through: height }, until)
+            }
         };
         whole
             .rest(&cursor)
+            .filter(|_| !matches!(end, Some(When::Block(named)) if named != height))
             .ok_or_else(|| Failure::invalid("after must be the `next` of the page before"))
     }
 }
@@ -115,7 +118,7 @@ fn problem(Failure { code, message }: Failure) -> Problem {
     let cause = if code == ExitCode::InvalidInput {
         Cause::Malformed
     } else if code == ExitCode::Error {
-        Cause::NotFound
+        Cause::OutOfReach
     } else {
         Cause::Unavailable
     };

@@ -1,8 +1,10 @@
 //! Replies to clients' queries about the past from a ledger, on any thread.
 
+mod read_ahead;
 #[cfg(test)]
 mod tests;
 
+use self::read_ahead::ReadAhead;
 use crate::clients::frames::browse_wire::{PAGE_BYTES_MAX, Unavailable};
 use crate::clients::frames::past_wire::{CHANGES_MAX, Query, Reply};
 use crate::common::types::{Sequence, Timestamp};
@@ -14,7 +16,7 @@ use crate::execution::registry::{EVENT_PREFIXES, stored_organization};
 use crate::execution::storage::{Storage, StorageError, Table};
 use conclave_crypto::mistake;
 use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 /// A page ends after this much work, so that other clients get their turn. Bytes.
@@ -23,10 +25,15 @@ const WORK_BYTES_MAX: usize = if cfg!(test) { 20 << 10 } else { 16 << 20 };
 /// A read at a random place counts as this many bytes of work.
 const STEP_BYTES: usize = 4 << 10;
 
+/// The unfinished listings of rows for which puts are kept.
+const LISTINGS_MAX: usize = 2;
+
 /// Serves the queries of all clients, one at a time.
 pub struct PastServer<S, I = S> {
     ledger: LedgerHandle<S>,
     index: Index<S, I>,
+    /// The one that was continued last comes first.
+    listings: VecDeque<ReadAhead>,
     work_bytes: usize,
 }
 
@@ -56,7 +63,8 @@ impl<S: Storage, I: Storage> PastServer<S, I> {
     /// # Errors
     /// When the storage fails.
     pub fn open(ledger: LedgerHandle<S>, storage: Arc<I>) -> Result<Self, StorageError> {
-        Ok(Self { index: Index::open(ledger.clone(), storage)?, ledger, work_bytes: 0 })
+        let index = Index::open(ledger.clone(), storage)?;
+        Ok(Self { ledger, index, listings: VecDeque::new(), work_bytes: 0 })
     }
 
     /// The index, which the caller drives between queries.
@@ -187,31 +195,53 @@ impl<S: Storage, I: Storage> PastServer<S, I> {
         if through < at {
             return Err(Stop::Indexing(through));
         }
+        if at == Sequence(0) {
+            return Ok(None);
+        }
+        let block = self.ledger.header(at)?.ok_or_else(|| self.lacks(at))?.hash();
+        let known = self.listings.iter().position(|it| it.is_continued_by(block, keys));
+        let known = known.and_then(|at| self.listings.remove(at));
+        let mut ahead = known.unwrap_or_else(|| ReadAhead::new(block, keys));
+        ahead.advance(&keys.from);
+        let next = self.fill(keys, at, &mut ahead, draft)?;
+        if next.is_some() {
+            self.listings.push_front(ahead);
+            self.listings.truncate(LISTINGS_MAX);
+        }
+        Ok(next.map(|key| Cursor::Key(key.into())))
+    }
+
+    /// Puts the first rows on a page, and returns the key at which the rest begins.
+    fn fill(
+        &mut self,
+        keys: &KeyRange,
+        at: Sequence,
+        ahead: &mut ReadAhead,
+        draft: &mut Draft,
+    ) -> Result<Option<Vec<u8>>, Stop> {
         let scanned = self.index.scan(keys, at, draft.limit)?;
         self.work_bytes += scanned.work_bytes;
-        let mut unread = BTreeSet::from_iter(scanned.keys.iter().map(|(_, place)| *place));
-        let mut found = BTreeMap::new();
         for (key, place) in scanned.keys {
-            let is_spent = self.work_bytes >= WORK_BYTES_MAX && unread.contains(&place);
+            let mut found = ahead.get(&key, place);
+            let is_spent = found.is_none() && self.work_bytes >= WORK_BYTES_MAX;
             if draft.is_full() || (is_spent && draft.bytes > 0) {
-                return Ok(Some(Cursor::Key(key.into())));
+                return Ok(Some(key));
             }
-            if unread.contains(&place) {
-                // The later keys of this page take their changes now, so that no block is read twice.
-                let height = place.position.height;
-                let places = unread.range(Place::start_of(height)..Place::start_of(height.next()));
-                let requests = BTreeSet::from_iter(places.map(|it| it.position.index));
-                let block = self.read(height)?;
-                let changed = changes_in(&block, keys, |index| requests.contains(&index));
-                let changes =
-                    changed.flat_map(|it| it.changes).filter(|it| unread.remove(&it.place));
-                found.extend(changes.map(|it| (it.place, it)));
+            if found.is_none() {
+                let block = self.read(place.position.height)?;
+                let changes = changes_in(&block, keys, |_| true).flat_map(|it| it.changes);
+                for put in changes.filter(|it| it.put.is_some()) {
+                    if put.key > key {
+                        ahead.add(put);
+                    } else if put.key == key && put.place == place {
+                        found = Some(put);
+                    }
+                }
             }
-            let change = found.remove(&place).filter(|it| it.key == key && it.put.is_some());
             // The block was replaced just now.
-            draft.push(change.ok_or(Stop::Unavailable(Unavailable::Recovering))?);
+            draft.push(found.ok_or(Stop::Unavailable(Unavailable::Recovering))?);
         }
-        Ok(scanned.next.map(|key| Cursor::Key(key.into())))
+        Ok(scanned.next)
     }
 
     fn read(&mut self, height: Sequence) -> Result<StoredBlock, Stop> {

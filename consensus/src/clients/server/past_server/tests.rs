@@ -192,6 +192,26 @@ fn the_rows_at_each_height_and_the_changes_between_two_are_those_of_the_state() 
 }
 
 #[test]
+fn a_listing_of_scattered_keys_reads_each_block_once() {
+    let mut ledger = Recorded::new();
+    for block in 0..3 {
+        let put = |row| (ADMIN, wire::encode(&Transaction::put(format!("{row}/{block}"), "")));
+        ledger.block((0..8).map(put).collect());
+    }
+    let (mut server, at) = (ledger.server(), ledger.cluster.ledger.height());
+    let (mut rest, mut work) = (Some(Selection::Rows { keys: KeyRange::prefix([]), at }), vec![]);
+    while let Some(selection) = rest {
+        let query = Query::Page { selection: selection.clone(), limit: 1 };
+        let (Reply::Page(page), bytes) = server.serve(&query).unwrap() else { panic!("no page") };
+        rest = page.next.and_then(|next| selection.rest(&next));
+        work.push(bytes);
+    }
+    let least = work.iter().min().unwrap();
+    assert_eq!(work.len(), 24);
+    assert_eq!(work.iter().filter(|it| **it >= least + super::STEP_BYTES).count(), 3, "{work:?}");
+}
+
+#[test]
 fn a_key_ends_with_its_lease_although_a_full_block_does_not_list_it() {
     let (mut ledger, lease, keys) = (Recorded::new(), LeaseId(1), KeyRange::prefix("k"));
     let keep = |key| call(Op::Put(Put { lease: PutLease::Keep, ..Put::new(key, "kept") }));
