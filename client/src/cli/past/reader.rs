@@ -269,7 +269,7 @@ fn locate_in(archive: &mut Archive, moment: Moment) -> Result<Located, ArchiveEr
             ));
         }
         Moment::After(height) => height,
-        _ => archive.claimed_height()?.unwrap_or(archive.first_block()),
+        Moment::Now | _ => archive.claimed_height()?.unwrap_or(archive.first_block()),
     };
     Ok(Located::new(height, Some(archive.header(height)?.timestamp), None))
 }
