@@ -5,7 +5,7 @@ use clap::{Arg, Command};
 use std::collections::BTreeSet;
 
 /// One of these suits each argument that does not list its values.
-const SAMPLES: [&str; 12] = [
+const SAMPLES: [&str; 14] = [
     "2",
     "0",
     "quorum",
@@ -15,6 +15,8 @@ const SAMPLES: [&str; 12] = [
     "http://localhost:2",
     "tab",
     "utf-8",
+    "now",
+    "UTC",
     "pbft",
     "pbft,raft",
     "5866666666666666666666666666666666666666666666666666666666666666",
