@@ -1,8 +1,9 @@
 //! Most journals of a cluster without liars are lost, and the operators let those replicas adopt a survivor's log.
 //!
-//! They follow the manual: all replicas are stopped, and every journal that is left is packed. The adopted log may lack entries that
-//! were committed, which the command makes its operator accept. Such a run ends there, since clients have seen what is gone. But
-//! no ledger that is left may hold one of those entries, unless the command refuses. Any other run goes on with all its checks.
+//! They follow the manual: all replicas are stopped, every journal that is left is packed, and the others get a survivor's members
+//! file. The adopted log may lack entries that were committed, which the command makes its operator accept. Such a run ends there,
+//! since clients have seen what is gone. But no ledger that is left may hold one of those entries, unless the command refuses.
+//! Any other run goes on with all its checks.
 
 use super::World;
 use crate::check::raft::Log;
@@ -10,6 +11,7 @@ use crate::engine::Simulated;
 use crate::node::Node;
 use crate::node::home::Standing;
 use conclave_consensus::agreement::raft::{Adopted, Raft, verify_proof};
+use conclave_consensus::common::membership::Member;
 use conclave_consensus::common::types::{ReplicaId, Sequence};
 use conclave_crypto::reached;
 
@@ -52,11 +54,23 @@ impl<E: Simulated> World<E> {
             self.fabric.now,
             format_args!("{victims:?} adopt a log that ends at {}", adopted.last),
         );
+        let members = self.members_of_survivors();
         for id in victims {
-            self.nodes[usize::from(*id)].adopt(&adopted.records);
+            let node = &mut self.nodes[usize::from(*id)];
+            node.adopt(&adopted.records);
+            node.home.members.extend_from_slice(&members);
         }
         (0..self.fabric.n).for_each(|id| self.start(id));
         true
+    }
+
+    /// The survivors as their own members files list them. The log may already name a key that a survivor has not taken yet.
+    fn members_of_survivors(&self) -> Vec<Member> {
+        let listed = |node: &Node<E>| {
+            let member = self.fabric.chronicle.replica(node.id)?;
+            Some(Member { key: node.home.key.public(), ..member.clone() })
+        };
+        self.nodes.iter().filter(|node| node.lost.is_none()).filter_map(listed).collect()
     }
 
     /// The journal that all these replicas get; `None` if the command refuses it because of its members, or no journal is left.
