@@ -12,8 +12,8 @@ use tokio::time::timeout;
 use super::asking::{NoReply, ask_past};
 use super::{BrowseError, Browser, Mark};
 
-/// A page is much work, so at first only as many replicas are asked as have to agree. The others follow after the first time, or
-/// if a reply lags by the second one behind twice the time of another.
+/// A page is much work, so at first only as many replicas are asked as have to agree. The client asks the others if no reply comes
+/// within the first duration. After a reply, it waits as long again as that took, plus the second duration.
 const HEDGE: (Duration, Duration) = (Duration::from_secs(2), Duration::from_millis(400));
 
 impl Browser {

@@ -1,4 +1,4 @@
-//! What all copies of keys have in common: where their rows come from, what cannot be shown of them, and how they become a file.
+//! Exports, mirrors and histories share this code. It fetches rows, marks those that a copy cannot show whole, and writes them to a file.
 
 pub(super) mod destination;
 pub(super) mod flaw;

@@ -18,7 +18,7 @@ const LINK: &str = "conclave_history";
 /// The end of the year 9999, milliseconds. A later time is a clock's mistake, and may not fit into a column.
 const TIME_MAX: u64 = 253_402_300_800_000;
 
-/// What the last transaction has left.
+/// The mirror's position, as its last transaction has committed it.
 #[derive(Clone, Debug)]
 pub(super) struct Progress {
     /// The table has all changes from this block on, and before the place `next`.

@@ -25,7 +25,7 @@ pub(super) struct Progress {
     pub(super) block: Digest,
 }
 
-/// What the last transaction has left.
+/// The mirror's position, as its last transaction has committed it.
 #[derive(Clone)]
 struct Stored {
     progress: Progress,

@@ -37,13 +37,13 @@ pub(crate) struct Line {
     pub(crate) inputs: Inputs,
 }
 
-/// What is decrypted.
+/// Chooses the values that a reading decrypts.
 #[derive(Clone, Copy)]
 pub(crate) enum Opener<'a> {
     Nothing,
     /// The sealed values that this client can read.
     Values(&'a Client),
-    /// What a copy's options ask for, if the function says that the copy can hold it.
+    /// Those that a copy's options name. The function tells whether the copy can hold a plaintext.
     Copy(&'a Source, fn(&str) -> bool),
 }
 

@@ -41,7 +41,7 @@ struct Opened {
 
 /// The pages of a selection that are still to come.
 pub(crate) struct Pages {
-    /// What replicas have not given yet.
+    /// The part of the selection that the replicas still have to send.
     pub(crate) rest: Option<Selection>,
     /// An archive's pages, and then `None`.
     stream: Option<mpsc::Receiver<Result<Option<Page>, Failure>>>,

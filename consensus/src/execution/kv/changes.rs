@@ -41,7 +41,7 @@ impl KeyChange {
     }
 }
 
-/// What a request did to the store.
+/// The keys and leases that one request has changed.
 #[derive(Default)]
 pub(crate) struct Effects {
     pub(crate) changes: Vec<(Vec<u8>, KeyChange)>,

@@ -43,7 +43,7 @@ pub struct Change {
     pub origin: Option<Origin>,
 }
 
-/// Who made a change, when, and how.
+/// The author, the time and the cause of a change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Origin {

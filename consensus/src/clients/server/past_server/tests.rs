@@ -1,4 +1,4 @@
-//! What the blocks give must be what the executor's state has held. Pages are small in these tests.
+//! Compares the server's pages with the states that the executor has held. Pages are small in these tests.
 
 use super::PastServer;
 use crate::clients::frames::browse_wire::Unavailable;
