@@ -142,6 +142,15 @@ impl<'a> Claim<'a> {
         Ok(Some(stored))
     }
 
+    /// Gives a new companion its row, which [`Self::read_state`] looks for.
+    pub(super) async fn insert_state(&self, link: &str) -> Result<(), Error> {
+        let Self { database, rows, state, source, .. } = self;
+        let insert = format!(
+            "INSERT INTO {state} (cluster, prefix, {link}) VALUES ($1, $2, to_regclass($3))"
+        );
+        Ok(database.execute(&insert, &[&self.cluster(), &source.prefix, rows]).await.map(drop)?)
+    }
+
     pub(super) fn foreign(&self, suffix: &str) -> Error {
         self.refused(&format!(
             "{suffix} was not made by a mirror, or was restored without its companion"
@@ -152,7 +161,7 @@ impl<'a> Claim<'a> {
         Error::refused(format!("the table {}{why}; choose another one with --table", self.name))
     }
 
-    pub(super) fn cluster(&self) -> String {
+    fn cluster(&self) -> String {
         self.source.client.genesis().cluster().to_string()
     }
 

@@ -82,13 +82,7 @@ impl<'a> HistoryTable<'a> {
             DELETE FROM {state}"
         );
         database.batch_execute(&tables).await?;
-        let first = format!(
-            "INSERT INTO {state} (cluster, prefix, {LINK}) VALUES ($1, $2, to_regclass($3))"
-        );
-        Ok(database
-            .execute(&first, &[&self.claim.cluster(), &self.source.prefix, rows])
-            .await
-            .map(drop)?)
+        self.claim.insert_state(LINK).await
     }
 
     pub(super) async fn clear(&self) -> Result<(), Error> {

@@ -108,13 +108,7 @@ impl<'a> Table<'a> {
         );
         database.batch_execute(&tables).await?;
         self.add_columns().await?;
-        let first = format!(
-            "INSERT INTO {state} (cluster, prefix, conclave_table) VALUES ($1, $2, to_regclass($3))"
-        );
-        Ok(database
-            .execute(&first, &[&self.claim.cluster(), &self.source.prefix, rows])
-            .await
-            .map(drop)?)
+        self.claim.insert_state("conclave_table").await
     }
 
     /// Adds the columns that the tables of release 0.7 lack.
