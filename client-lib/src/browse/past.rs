@@ -12,9 +12,11 @@ use tokio::time::timeout;
 use super::asking::{NoReply, ask_past};
 use super::{BrowseError, Browser, Mark};
 
-/// A page is much work, so at first only as many replicas are asked as have to agree. The client asks the others if no reply comes
-/// within the first duration. After a reply, it waits as long again as that took, plus the second duration.
-const HEDGE: (Duration, Duration) = (Duration::from_secs(2), Duration::from_millis(400));
+/// The replicas that were asked first are slow if none has replied within this time.
+const FIRST_REPLY_TIME: Duration = Duration::from_secs(2);
+
+/// After one reply, the next may take as long again, and this much more.
+const FURTHER_REPLY_TIME: Duration = Duration::from_millis(400);
 
 impl Browser {
     /// The first page of a selection, with at most `limit` changes. [`Selection::rest`] goes on from it. Where replicas may lie,
@@ -65,19 +67,20 @@ impl Browser {
         let mut unasked = self.voters();
         unasked.sort_by_key(|it| (!self.is_own(it), !members.contains(it)));
         let (mut tally, mut replies) = (PastTally::new(selection), JoinSet::new());
-        let (mut count, mut patience, start) = (needed, HEDGE.0, Instant::now());
+        let (mut patience, start) = (FIRST_REPLY_TIME, Instant::now());
         self.failures.clear();
+        // A page is much work, so the other replicas are asked only if these fail, disagree or are slow.
+        self.ask_for_page(
+            unasked.drain(..needed.min(unasked.len())),
+            (selection, limit),
+            &mut replies,
+        );
         loop {
-            for replica in unasked.drain(..count.min(unasked.len())) {
-                let (client, selection) = (self.client.clone(), selection.clone());
-                replies.spawn(async move {
-                    let reply = ask_past(&client, &replica, Query::Page { selection, limit }).await;
-                    (replica, reply)
-                });
-            }
-            count = usize::MAX;
-            let Ok(joined) = timeout(patience, replies.join_next()).await else { continue };
-            patience = start.elapsed() + HEDGE.1;
+            let Ok(joined) = timeout(patience, replies.join_next()).await else {
+                self.ask_for_page(unasked.drain(..), (selection, limit), &mut replies);
+                continue;
+            };
+            patience = start.elapsed() + FURTHER_REPLY_TIME;
             let (replica, reply) = joined?.ok()?;
             let counted = reply.and_then(|reply| {
                 let Reply::Page(page) = reply else { return Err(NoReply::unfitting()) };
@@ -85,10 +88,9 @@ impl Browser {
                     && tally.count(replica.clone(), page);
                 is_possible.then_some(()).ok_or_else(NoReply::unfitting)
             });
-            match counted {
-                Ok(()) if !replies.is_empty() => count = 0,
-                Ok(()) => {}
-                Err(why) => self.pass_over(&replica, why),
+            let needs_others = counted.is_err() || replies.is_empty();
+            if let Err(why) = counted {
+                self.pass_over(&replica, why);
             }
             let voters = tally.heard().filter(|it| self.chain.members().contains(it)).count();
             let is_final = voters + 1 >= 2 * needed || (replies.is_empty() && unasked.is_empty());
@@ -97,6 +99,24 @@ impl Browser {
             if let Some(agreed) = tally.agreed(are_enough, is_final) {
                 return Some(agreed);
             }
+            if needs_others {
+                self.ask_for_page(unasked.drain(..), (selection, limit), &mut replies);
+            }
+        }
+    }
+
+    fn ask_for_page(
+        &self,
+        replicas: impl Iterator<Item = Member>,
+        (selection, limit): (&Selection, u32),
+        replies: &mut JoinSet<(Member, Result<Reply, NoReply>)>,
+    ) {
+        for replica in replicas {
+            let (client, selection) = (self.client.clone(), selection.clone());
+            replies.spawn(async move {
+                let reply = ask_past(&client, &replica, Query::Page { selection, limit }).await;
+                (replica, reply)
+            });
         }
     }
 
