@@ -10,6 +10,7 @@ import * as state from "./state";
 export { checked, state };
 export { Application, Caller, Forms, Role } from "./application";
 export { sha256, verifyEd25519 } from "./crypto";
+export { Envelope, Opening } from "./envelope";
 export { refuse } from "./host";
 export { Json } from "./json";
 export { Row } from "./state";

@@ -33,7 +33,12 @@ export function run(module, kind, input, { rows = {}, name = "probe", version = 
       return offer(kindLength > 0 ? undefined : "no kind");
     },
     forget_events: (count) => (rows.forgotten = count),
-    sha256: (at, length) => offer(createHash("sha256").update(text(at, length)).digest()),
+    sha256: (at, length) =>
+      offer(
+        createHash("sha256")
+          .update(memory().subarray(at, at + length))
+          .digest(),
+      ),
     verify_ed25519: (...parts) =>
       [0, 2, 4].map((it) => text(parts[it], parts[it + 1])).join() === "k,me,sig",
     finish(status, at, length) {

@@ -108,6 +108,24 @@ test("events, a configuration and cryptography reach the replica", () => {
   equal(call("verify", '"k","me","sig"') + call("verify", '"k","sig","me"'), "truefalse");
 });
 
+test("an envelope of a real client is kept, and opens only with its opening", () => {
+  const file = readFileSync("../../tests/vectors/disclosures/inputs/true-input.json", "utf8");
+  const { proof, blinding } = JSON.parse(file);
+  const request = Buffer.from(proof.request.body.submit.operations, "hex").toString();
+  const { prefix, by, about, sealed } = JSON.parse(request.slice(request.indexOf('{"bid"'))).bid
+    .rate;
+  const envelope = { prefix, by, about, sealed };
+  const send = (name, ...parts) => call(name, parts.map((it) => JSON.stringify(it)).join());
+  equal(send("open", envelope, { blinding, value: "150" }), "150");
+  match(send("open", envelope, { blinding, value: "140" }), /^refused: this is not the opening/);
+  equal(send("keep", envelope), "refused: the envelope was not made by acme");
+  const own = { ...envelope, by: "acme" };
+  equal(send("keep", own), JSON.stringify(own));
+  equal(send("keep", { ...own, about: "acme/8" }), "refused: the envelope is not about acme/7");
+  equal(send("keep", { ...own, sealed: `${sealed}g` }), "refused: the envelope is malformed");
+  equal(Object.keys(JSON.parse(JSON.parse(send("sample", null)))).join(), "prefix,by,about,sealed");
+});
+
 test("a row of another type is refused", () => {
   for (const a of ["1", "", Buffer.from("22c1a122", "hex"), Buffer.from("22eda08022", "hex")]) {
     equal(call("get", '"a"', { a }), "refused: the value of the key a is not of the expected type");

@@ -3,7 +3,9 @@
 import {
   Application,
   Caller,
+  Envelope,
   Json,
+  Opening,
   Role,
   checked,
   sha256,
@@ -54,6 +56,13 @@ class Probe extends Application<bool, Json[], Json> {
     if (name == "sha256") return Json.ofU64(new DataView(sha256(utf8(call[1]))).getUint32(0));
     if (name == "verify")
       return Json.ofBool(verifyEd25519(utf8(call[1]), utf8(call[2]), utf8(call[3])));
+    if (name == "sample") return Json.ofString(Envelope.sample());
+    if (name == "open") return Envelope.read(call[1]).open(Opening.read(call[2]));
+    if (name == "keep") {
+      const envelope = Envelope.read(call[1]);
+      envelope.check(caller, "acme/7");
+      return envelope.toJson();
+    }
     if (name == "drain") {
       const to: string | null = call[2].isNull() ? null : call[2].asString();
       const rows = state.range(call[1].asString(), to, 2);
