@@ -14,8 +14,8 @@ const COMMITMENT: Range<usize> = 80..144;
 
 const MALFORMED: &str = "the envelope is malformed";
 
-/// An encrypted value in an input, as `conclave sealed wrap` prints it. It commits its sender to the value, which replicas
-/// cannot read until they get the [`Opening`].
+/// An encrypted value in an input, as `conclave call --wrap` makes it. It commits its sender to the value, which replicas
+/// cannot read until they get the [`Opening`]. A field of this type is secret: clients send no plain value in it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]

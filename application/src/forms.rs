@@ -4,6 +4,9 @@ use crate::sample::samples;
 use crate::{Application, Json};
 use serde::{Deserialize, Serialize};
 
+/// The sample of an envelope.
+const ENVELOPE: &str = r#"{"prefix":"text","by":"text","about":"text","sealed":"text"}"#;
+
 /// Samples of an application's inputs as JSON, one for each variant of an enum. A type whose `Deserialize` refuses the
 /// sample's values has none.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,11 +34,23 @@ impl Forms {
     /// The forms of an application.
     #[must_use]
     pub fn of<A: Application>() -> Self {
-        Self {
+        let mut forms = Self {
             setup: samples::<A::Setup>(),
             calls: samples::<A::Call>(),
             queries: samples::<A::Query>(),
+        };
+        for sample in A::SAMPLES {
+            let sample = sample.replace("$envelope", ENVELOPE);
+            let is_query = explain::<A>(Input::Query, &sample).is_none();
+            // A sample that fits neither type still declares its secret fields.
+            if !is_query || explain::<A>(Input::Call, &sample).is_none() {
+                forms.calls.push(sample.clone());
+            }
+            if is_query {
+                forms.queries.push(sample);
+            }
         }
+        forms
     }
 }
 

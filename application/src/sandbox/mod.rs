@@ -2,11 +2,12 @@
 
 mod memory;
 pub mod process;
+mod secrets;
 
 use crate::host::{Code, Emitted, Environment, Function, Invocation, Program, Report, Run};
 use crate::invocation::Fault;
 use crate::state::Store;
-use crate::{Application, Caller, Json, Refused, State, fuel};
+use crate::{Application, Caller, Input, Json, Refused, State, fuel};
 use process::Process;
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
@@ -30,6 +31,8 @@ const FIRST: Environment = Environment {
 };
 
 /// An application with its rows in memory, under the rules and with the fuel of a replica. Each call is a block.
+///
+/// It warns on standard error if an input has an envelope whose plain value clients would not withhold.
 ///
 /// # Panics
 /// Native code is run several times, and every function panics if the replies, the writes or the fuel differ: such
@@ -138,7 +141,9 @@ impl<A: Application> Sandbox<A> {
     /// # Errors
     /// When it is refused, panics or runs out of fuel. Nothing has changed then.
     pub fn call(&mut self, caller: &Caller, call: A::Call) -> Result<A::Reply, Refused> {
-        self.change(Invocation::Call(caller, &encode(&call)).into()).map(|reply| decode(&reply))
+        let call = &encode(&call);
+        secrets::warn::<A>(Input::Call, call);
+        self.change(Invocation::Call(caller, call).into()).map(|reply| decode(&reply))
     }
 
     /// Executes a query.
@@ -146,7 +151,9 @@ impl<A: Application> Sandbox<A> {
     /// # Errors
     /// When it is refused, panics or runs out of fuel.
     pub fn query(&self, query: A::Query) -> Result<A::Reply, Refused> {
-        self.run(Invocation::Query(&encode(&query)).into()).map(|(reply, _)| decode(&reply))
+        let query = &encode(&query);
+        secrets::warn::<A>(Input::Query, query);
+        self.run(Invocation::Query(query).into()).map(|(reply, _)| decode(&reply))
     }
 
     /// The rows, to be read with unlimited fuel.

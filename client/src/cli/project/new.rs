@@ -19,7 +19,8 @@ const LIBRARY: &[(&str, &str)] = library! {
     "src/interface.rs" "src/invocation.rs" "src/lib.rs" "src/sample.rs" "src/sandbox/mod.rs" "src/state/imported.rs"
     "src/state/metered.rs" "src/state/mod.rs" "src/native.rs" "src/rows.rs" "src/tests.rs" "guest/src/allocator.rs"
     "src/crypto.rs" "src/envelope.rs" "src/sandbox/memory.rs" "src/sandbox/process.rs" "src/table/mod.rs"
-    "src/table/page.rs" "src/table/reindexing.rs" "src/table/tests.rs" "src/table/trial.rs"
+    "src/table/page.rs" "src/table/reindexing.rs" "src/table/tests.rs" "src/table/trial.rs" "src/declaration.rs"
+    "src/sandbox/secrets.rs"
 };
 
 const TEMPLATE: &[(&str, &str)] = &[
