@@ -1,13 +1,13 @@
 //! Asks the replicas about an application: its deployments, the forms of its inputs, and why one is malformed.
 
-use conclave_application::Forms;
+use conclave_application::{Forms, Input};
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::applications::{Advice, Failure, Inquiry, Kind};
 use conclave_consensus::execution::governance::{DeployRun, Operation, Reply};
 use std::time::Instant;
 
-use crate::applications::{input_of, reason_with};
+use crate::applications::{ApplicationError, Replied, input_of, reason_with};
 use crate::client::Client;
 use crate::error::ClientError;
 use crate::governing::GovernError;
@@ -38,14 +38,40 @@ impl Client {
 
     /// Asks the replicas which field makes this input malformed for the application; `None` if they cannot tell.
     pub async fn explain(&self, kind: Kind, application: &str, json: &str) -> Option<String> {
-        let input = input_of(kind);
-        self.check_input_of(input, json).await.ok()?;
-        let advice =
-            self.advice(&Inquiry::Explain(application.to_owned(), input, json.to_owned())).await;
+        let (input, called) = (input_of(kind), Instant::now());
+        let json = self.wrap_fields(json, called).await.ok()?;
+        match self.admit(application, input, &json, called).await {
+            Ok(_) => {}
+            Err(ApplicationError::Refused(it)) if it.reply == Failure::Malformed => {
+                return it.withheld().map(str::to_owned);
+            }
+            Err(_) => return None,
+        }
+        self.explain_sent(input, application, json.into_owned()).await
+    }
+
+    /// As [`Self::explain`], for an input that the replicas may see.
+    async fn explain_sent(&self, input: Input, application: &str, json: String) -> Option<String> {
+        let advice = self.advice(&Inquiry::Explain(application.to_owned(), input, json)).await;
         if let Advice::Explanation(words) = advice { Some(words) } else { None }
     }
 
-    /// Explains why an application refused this input. The text names the malformed field or quotes the panic, if there is one.
+    /// As [`Self::refusal_in_words`], for a refusal that this client has received, or has made itself.
+    #[doc(hidden)]
+    pub async fn words_of(
+        &self,
+        refused: &Replied<Failure>,
+        kind: Kind,
+        application: &str,
+        json: &str,
+    ) -> String {
+        match refused.withheld() {
+            Some(words) => words.to_owned(),
+            None => self.refusal_in_words(&refused.reply, kind, application, json).await,
+        }
+    }
+
+    /// Explains why an application refused this input, which was sent. The text names the malformed field or quotes the panic, if there is one.
     #[doc(hidden)]
     pub async fn refusal_in_words(
         &self,
@@ -55,7 +81,14 @@ impl Client {
         json: &str,
     ) -> String {
         let words = if *failure == Failure::Malformed {
-            Box::pin(self.explain(kind, application, json)).await
+            // The replicas have seen this input, but only with envelopes in its named fields.
+            match Box::pin(self.wrap_fields(json, Instant::now())).await {
+                Ok(json) => {
+                    Box::pin(self.explain_sent(input_of(kind), application, json.into_owned()))
+                        .await
+                }
+                Err(_) => None,
+            }
         } else if *failure == Failure::Panicked {
             // The ledger does not record the message. The rows may have changed since, so the panic may not recur.
             let again = Box::pin(self.dry_run(application, input_of(kind), json)).await;
@@ -77,5 +110,29 @@ impl Client {
             }
         }
         Advice::None
+    }
+
+    /// As [`Self::advice`], within one timeout, and with an error if too few replicas reply. Also says whether a quorum has agreed.
+    pub(crate) async fn try_advice(
+        &self,
+        inquiry: &Inquiry,
+        consistency: Consistency,
+        called: Instant,
+    ) -> Result<(Advice, bool), ClientError> {
+        let read = async |consistency| {
+            let state = self.read_unordered(inquiry.encode(), consistency, called).await?;
+            Ok::<_, ClientError>(state.map(|it| Advice::decode(&it.answer)))
+        };
+        if consistency != Consistency::Stale
+            && let Some(advice) = read(consistency).await?
+        {
+            return Ok((advice, true));
+        }
+        let disagree = || {
+            ClientError::withheld(
+                "the replicas do not agree on the application's inputs; try again",
+            )
+        };
+        Ok((read(Consistency::Stale).await?.ok_or_else(disagree)?, false))
     }
 }

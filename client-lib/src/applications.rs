@@ -52,14 +52,23 @@ pub struct Replied<T> {
     index: Option<u32>,
     is_repeated: bool,
     proof: Option<Box<(Proof, Vec<EpochLink>)>>,
+    remark: Option<Box<Remark>>,
+}
+
+/// The client's own words on the secret fields of an input.
+#[derive(Debug)]
+enum Remark {
+    Withheld(String),
+    Warning(String),
 }
 
 /// The reason why a call or a query has no reply.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ApplicationError {
-    /// The application or the cluster refused, and this request has changed nothing.
-    #[error("{}", reason(&.0.reply))]
+    /// The application or the cluster refused, and this request has changed nothing. Or they would have refused, and the client has
+    /// [withheld](Replied::withheld) the input.
+    #[error("{}", .0.withheld().map_or_else(|| reason(&.0.reply), str::to_owned))]
     Refused(Replied<Failure>),
     /// The cluster is at version 1, and has changed nothing.
     #[error("{}", GovernError::NotSwitched)]
@@ -75,6 +84,8 @@ impl Client {
     ///
     /// If the organization has used too much fuel lately, the application does not run. The call is then
     /// submitted again, until half of the timeout has passed.
+    ///
+    /// The client sends no plain value in a [secret field](crate::secret_fields).
     ///
     /// # Errors
     /// [`ApplicationError::is_unknown`] says whether the call may have taken effect all the same.
@@ -134,8 +145,35 @@ impl Client {
     }
 
     async fn invoke(&self, request: Request<'_>) -> Result<Replied<String>, ApplicationError> {
-        let (called, writes) = (Instant::now(), request.kind == Kind::Call);
-        self.check_input_of(input_of(request.kind), request.json).await?;
+        let called = Instant::now();
+        let json = &self.wrap_fields(request.json, called).await?;
+        self.invoke_wrapped(Request { json, ..request }, called).await
+    }
+
+    /// Sends a request whose named fields are wrapped, unless it still has a plain secret.
+    pub(crate) async fn invoke_wrapped(
+        &self,
+        request: Request<'_>,
+        called: Instant,
+    ) -> Result<Replied<String>, ApplicationError> {
+        let Request { kind, application, json } = request.without_key().unwrap_or(request);
+        let warning = self.admit(application, input_of(kind), json, called).await?;
+        let remark = warning.map(|it| Box::new(Remark::Warning(it)));
+        match self.send(request, called).await {
+            Ok(replied) => Ok(Replied { remark, ..replied }),
+            Err(ApplicationError::Refused(it)) => {
+                Err(ApplicationError::Refused(Replied { remark, ..it }))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn send(
+        &self,
+        request: Request<'_>,
+        called: Instant,
+    ) -> Result<Replied<String>, ApplicationError> {
+        let writes = request.kind == Kind::Call;
         let mut operations = request.encode();
         self.check_size(&operations).await.map_err(ClientError::Refused)?;
         if !writes
@@ -189,15 +227,28 @@ impl<T> Replied<T> {
         Some(Receipt::new(proof, links).to_json().into_bytes())
     }
 
+    /// The reason why the client has not sent the input, which may hold a [secret](crate::secret_fields). Such a refusal has no
+    /// height, position or receipt.
+    #[must_use]
+    pub fn withheld(&self) -> Option<&str> {
+        if let Remark::Withheld(words) = self.remark.as_deref()? { Some(words) } else { None }
+    }
+
+    /// A warning that a plain value was sent in a field that resembles a [secret one](crate::secret_fields).
+    #[must_use]
+    pub fn warning(&self) -> Option<&str> {
+        if let Remark::Warning(words) = self.remark.as_deref()? { Some(words) } else { None }
+    }
+
     fn with<U>(self, reply: U) -> Replied<U> {
-        let Self { height, index, is_repeated, proof, .. } = self;
-        Replied { reply, height, index, is_repeated, proof }
+        let Self { height, index, is_repeated, proof, remark, .. } = self;
+        Replied { reply, height, index, is_repeated, proof, remark }
     }
 }
 
 impl Replied<()> {
     fn at(height: Sequence) -> Self {
-        Self { reply: (), height, index: None, is_repeated: false, proof: None }
+        Self { reply: (), height, index: None, is_repeated: false, proof: None, remark: None }
     }
 
     fn answered(self, result: &[u8]) -> Result<Replied<String>, ApplicationError> {
@@ -251,6 +302,12 @@ impl ApplicationError {
     /// A refusal that no block records.
     pub(crate) fn unordered(failure: Failure) -> Self {
         Self::Refused(Replied::at(Sequence(0)).with(failure))
+    }
+
+    /// The refusal of an input that the client has not sent.
+    pub(crate) fn withheld(failure: Failure, words: String) -> Self {
+        let remark = Some(Box::new(Remark::Withheld(words)));
+        Self::Refused(Replied { remark, ..Replied::at(Sequence(0)) }.with(failure))
     }
 
     /// The error for a result in the store's encoding. Before the switch a call is a malformed transaction.

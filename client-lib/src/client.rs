@@ -35,6 +35,7 @@ use crate::proven_height::LedgerWentBack;
 use crate::range_counts::RangeCounts;
 use crate::renewal::WaitingRenewal;
 use crate::seal_state::SealState;
+use crate::secret_fields::{Policy, SampleMemory};
 use crate::shared_home::SharedHome;
 use crate::text::DURATION_MAX;
 
@@ -64,6 +65,7 @@ pub struct Client {
     keeps_envelopes: bool,
     /// The other organizations that may read what it writes, if it has named them.
     sealed_for: Option<Arc<Readers>>,
+    pub(crate) policy: Policy,
 }
 
 #[derive(Debug)]
@@ -86,6 +88,7 @@ struct ClientInfo {
     has_failed: AtomicBool,
     /// The wrapper keeps [`Client`] unwind safe, which the locks inside are not.
     seals: AssertUnwindSafe<Arc<SealState>>,
+    samples: AssertUnwindSafe<SampleMemory>,
 }
 
 // A private field can silently take these traits away from the programs that rely on them.
@@ -244,6 +247,7 @@ impl Client {
         let driver = Driver::new(home.clone(), receipts, observer)?;
         let about = ClientInfo {
             known: driver.known(),
+            samples: AssertUnwindSafe(SampleMemory::new(&home, observes)),
             receipts: receipts && home.genesis.faults().replicas_may_lie(),
             home,
             key,
@@ -269,6 +273,7 @@ impl Client {
             quorum_reads,
             keeps_envelopes,
             sealed_for: None,
+            policy: Policy::default(),
         })
     }
 
@@ -351,6 +356,10 @@ impl Client {
 
     pub(crate) fn seal_state(&self) -> &Arc<SealState> {
         &self.about.seals
+    }
+
+    pub(crate) fn sample_memory(&self) -> &SampleMemory {
+        &self.about.samples
     }
 
     /// The replicas' announcements of the seals.

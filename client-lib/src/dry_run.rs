@@ -11,6 +11,7 @@ use conclave_consensus::execution::applications::{Advice, DryRun, Inquiry};
 use conclave_consensus::execution::kv;
 use std::time::{Instant, UNIX_EPOCH};
 
+use crate::applications::ApplicationError;
 use crate::call_failure::CallFailure;
 use crate::client::Client;
 use crate::error::ClientError;
@@ -21,7 +22,7 @@ const ATTEMPTS_MAX: usize = 8;
 impl Client {
     /// Runs a call or a query on the current rows without changing anything. With [`Input::Setup`] and an owner's key, it tries a
     /// configuration instead. A refusal is not an error here: the result reports it, with the fuel used and the message of any
-    /// panic.
+    /// panic. Its remark also says why an input was [withheld](crate::secret_fields), or has the warning of a run that succeeds.
     ///
     /// # Errors
     /// Before cluster version 4, when the replicas do not agree, and as [`Self::transact`].
@@ -31,8 +32,22 @@ impl Client {
         input: Input,
         json: &str,
     ) -> Result<DryRun, ClientError> {
-        self.check_input_of(input, json).await?;
         let called = Instant::now();
+        let json = self.wrap_fields(json, called).await?;
+        let warning = match self.admit(application, input, &json, called).await {
+            Ok(warning) => warning,
+            Err(ApplicationError::Client(error)) => return Err(error),
+            Err(ApplicationError::Refused(refused)) => {
+                let mut result = DryRun::from(refused.reply.clone());
+                if refused.reply.is_of_application() {
+                    result.remark = refused.withheld().unwrap_or_default().to_owned();
+                }
+                return Ok(result);
+            }
+            Err(error @ ApplicationError::NotSwitched) => {
+                return Err(ClientError::Invalid(error.to_string()));
+            }
+        };
         if !self.has_version_4().await {
             // The version is also unknown if the cluster is unreachable. In that case this read fails with the right error.
             self.read_unordered(Inquiry::Forms(String::new()).encode(), Consistency::Stale, called)
@@ -43,13 +58,13 @@ impl Client {
                 `conclave-node consent 4`";
             return Err(ClientError::Invalid(why.to_owned()));
         }
-        let (application, json) = (application.to_owned(), json.to_owned());
+        let (application, json) = (application.to_owned(), json.into_owned());
         let inquiry = Inquiry::DryRun { application, input, json, time: now() };
         if let Some(state) = self.inquire_of_quorum(&inquiry).await? {
             if let Ok(kv::Answer::Refused(refusal)) = kv::Answer::decode(&state.answer) {
                 return Err(ClientError::Refused(refusal));
             }
-            let Advice::DryRun(result) = Advice::decode(&state.answer) else {
+            let Advice::DryRun(mut result) = Advice::decode(&state.answer) else {
                 let why = if input == Input::Setup {
                     "this key is not authorized to configure; it takes the key of an owner, whose home you give with --home"
                 } else {
@@ -57,6 +72,9 @@ impl Client {
                 };
                 return Err(ClientError::Invalid(why.to_owned()));
             };
+            if let Some(warning) = warning.filter(|_| result.reply.is_ok()) {
+                result.remark = warning;
+            }
             return Ok(result);
         }
         let why = if called.elapsed() >= self.timeout() / 2 {

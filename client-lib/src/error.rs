@@ -172,6 +172,11 @@ impl ClientError {
         ))
     }
 
+    /// Nothing was sent, because that could have published a secret.
+    pub(crate) fn withheld(reason: impl std::fmt::Display) -> Self {
+        Self::Invalid(format!("{}{reason}", words::WITHHELD))
+    }
+
     /// The request was executed, but its answer is lost: replicas keep answers only for a limited time.
     pub(crate) fn answer_gone(height: Sequence) -> Self {
         Self::Answer(format!(

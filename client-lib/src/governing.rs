@@ -191,7 +191,7 @@ impl Client {
         self.inquire_as(self.consistency_of_inquiries(), operation).await
     }
 
-    async fn inquire_as(
+    pub(crate) async fn inquire_as(
         &self,
         consistency: Consistency,
         operation: &Operation,

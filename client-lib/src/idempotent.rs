@@ -3,7 +3,7 @@
 use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::common::wire;
-use conclave_consensus::execution::applications::{Advice, Failure, Inquiry};
+use conclave_consensus::execution::applications::{Advice, Failure, Inquiry, Kind, Request};
 use conclave_consensus::execution::sessions::RequestPosition;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -19,6 +19,12 @@ const KEY_CHARACTERS_MAX: usize = 255;
 
 /// The pause before the block of an earlier call is asked for again.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
+
+/// A call as its block has it.
+struct EarlierCall {
+    json: String,
+    answer: Vec<u8>,
+}
 
 /// Refuses a text that cannot be an idempotency key.
 ///
@@ -59,7 +65,7 @@ impl Client {
     ///
     /// # Errors
     /// As [`Self::call_json`], and if the cluster is below version 3. [`Failure::Repeated`] says that the call has run,
-    /// but that its block cannot be fetched.
+    /// but that its block cannot be fetched, or the [wrapped](Self::with_wrap) fields in it cannot be opened.
     pub async fn call_json_once(
         &self,
         application: &str,
@@ -67,13 +73,34 @@ impl Client {
         json: &str,
     ) -> Result<Replied<String>, ApplicationError> {
         check_idempotency_key(key)?;
-        let result = self.call_json(&format!("{application}#{key}"), json).await;
+        let (called, keyed) = (std::time::Instant::now(), &format!("{application}#{key}"));
+        let json = &self.wrap_fields(json, called).await?;
+        let result = self
+            .invoke_wrapped(Request { kind: Kind::Call, application: keyed, json }, called)
+            .await;
         let Err(ApplicationError::Refused(refused)) = &result else { return result };
         if let Failure::Repeated(first) = refused.reply
-            && let Ok(Some(answer)) =
-                Box::pin(retry_unavailable(self, || self.answer_at(first))).await
+            && let Some(call) = self.earlier_call(first).await
         {
-            return Replied::repeated(&answer, first);
+            return Replied::repeated(&call.answer, first);
+        }
+        if let Failure::KeyReused(first) = refused.reply
+            && self.wraps()
+        {
+            return Box::pin(self.repeat_if_same(first, json)).await;
+        }
+        // The cluster has not seen this attempt, and so could not say that an earlier one has run.
+        if let Some(words) = refused.withheld().filter(|_| refused.reply != Failure::Unknown) {
+            match Box::pin(self.position_of_call(application, key)).await {
+                Ok(Some(first)) => return Box::pin(self.repeat_if_same(first, json)).await,
+                Ok(None) => {}
+                // Only the application's own refusal would be taken for the result of all attempts.
+                Err(_) if !refused.reply.is_of_application() => {}
+                Err(ClientError::Invalid(_)) => {
+                    return Err(ClientError::Invalid(words.to_owned()).into());
+                }
+                Err(error) => return Err(error.into()),
+            }
         }
         if refused.reply == Failure::Unknown && self.cluster_version() < ClusterVersion::THIRD {
             let why = "idempotency keys need cluster version 3; the call has not run";
@@ -105,9 +132,22 @@ impl Client {
                 Err(_) => Err(ApplicationError::NotSwitched),
             };
         };
-        match Box::pin(retry_unavailable(self, || self.answer_at(first))).await {
-            Ok(Some(answer)) => Replied::repeated(&answer, first).map(Some),
-            Ok(None) | Err(_) => Err(ApplicationError::unordered(Failure::Repeated(first))),
+        let call = self.earlier_call(first).await.ok_or_else(|| result_is_gone(first))?;
+        Replied::repeated(&call.answer, first).map(Some)
+    }
+
+    /// The result of an earlier call, if its input differs from this one only in the ciphertexts of equal values.
+    async fn repeat_if_same(
+        &self,
+        first: RequestPosition,
+        json: &str,
+    ) -> Result<Replied<String>, ApplicationError> {
+        let call = self.earlier_call(first).await.ok_or_else(|| result_is_gone(first))?;
+        match self.is_same_input(&call.json, json).await {
+            Some(true) => Replied::repeated(&call.answer, first),
+            Some(false) => Err(ApplicationError::unordered(Failure::KeyReused(first))),
+            // A caller who is told that the inputs differ might pay again with another key.
+            None => Err(result_is_gone(first)),
         }
     }
 
@@ -131,15 +171,30 @@ impl Client {
         Err(ClientError::Invalid(why.to_owned()))
     }
 
-    /// The answer to an earlier request; `None` if the block has no executed request there.
-    async fn answer_at(&self, position: RequestPosition) -> Result<Option<Vec<u8>>, BrowseError> {
+    async fn earlier_call(&self, position: RequestPosition) -> Option<EarlierCall> {
+        Box::pin(retry_unavailable(self, || self.call_at(position))).await.ok()?
+    }
+
+    /// The call at this position; `None` if the block has no executed call there.
+    async fn call_at(&self, position: RequestPosition) -> Result<Option<EarlierCall>, BrowseError> {
         let block = Browser::open(self).await?.block(position.height, position.index, 1).await?;
         if block.mark == Mark::Reported && self.genesis().faults().replicas_may_lie() {
             let why = format!("too few replicas vouch for block {}", position.height);
             return Err(BrowseError::Unavailable(why));
         }
         let request = block.requests.first().filter(|it| it.index == position.index);
-        let outcome = request.and_then(|it| wire::decode(&it.result, wire::FRAME_BYTES_MAX).ok());
-        Ok(if let Some(Outcome::Executed(answer)) = outcome { Some(answer) } else { None })
+        Ok(request.and_then(|it| {
+            let json = Request::decode(it.request.operations()?)?.json.to_owned();
+            let outcome = wire::decode(&it.result, wire::FRAME_BYTES_MAX).ok()?;
+            if let Outcome::Executed(answer) = outcome {
+                Some(EarlierCall { json, answer })
+            } else {
+                None
+            }
+        }))
     }
+}
+
+fn result_is_gone(first: RequestPosition) -> ApplicationError {
+    ApplicationError::unordered(Failure::Repeated(first))
 }

@@ -222,6 +222,7 @@ mod renewal;
 pub mod script;
 mod seal_state;
 pub mod sealing;
+pub mod secret_fields;
 mod shared_home;
 mod socket;
 mod status;

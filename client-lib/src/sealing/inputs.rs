@@ -20,7 +20,7 @@ const LABELS_SHOWN_MAX: usize = 5;
 impl Client {
     /// Encrypts JSON for the recipients of a sealed prefix, as a part of a call. The envelope commits this client's organization
     /// to the value, for the subject `about`. This function returns a different envelope each time, so reuse the first envelope
-    /// when you retry an application call. Its `prefix` is that of the seal, which may be wider than the given one.
+    /// when you retry an application call, or let [`Self::with_wrap`] make them. Its `prefix` is that of the seal, which may be wider than the given one.
     ///
     /// # Errors
     /// If the text is not JSON or the prefix is not sealed, and as [`Self::put`] under that prefix.
@@ -32,11 +32,7 @@ impl Client {
     ) -> Result<Wrapped, ClientError> {
         let called = Instant::now();
         serde_json::from_str::<IgnoredAny>(json).map_err(not_json)?;
-        let Some(by) = self.organization(called).await? else {
-            return Err(ClientError::Invalid(
-                "only a client's key can wrap an input, and not an owner's".to_owned(),
-            ));
-        };
+        let by = self.wrapping_organization(called).await?;
         self.confirm_list(called).await?;
         let opening = Opening::new(rand::random(), json.into());
         let readers = self.readers(called).await?;
@@ -48,7 +44,26 @@ impl Client {
         self.with_secrets(&[prefix.as_bytes()], called, wrap).await
     }
 
-    /// Checks an input as every call of an application does before it sends anything.
+    /// The organization whose envelopes this client makes.
+    pub(crate) async fn wrapping_organization(
+        &self,
+        called: Instant,
+    ) -> Result<String, ClientError> {
+        let why = "only a client's key can wrap an input, and not an owner's";
+        self.organization(called).await?.ok_or_else(|| ClientError::Invalid(why.to_owned()))
+    }
+
+    /// The opening of an envelope; `None` if this client cannot decrypt it.
+    pub(crate) async fn open_wrapped(
+        &self,
+        envelope: &Wrapped,
+    ) -> Result<Option<Opening>, ClientError> {
+        let sealed = envelope.bytes().map(|bytes| (envelope.prefix.clone().into_bytes(), bytes));
+        self.fetch_to_read(sealed.as_slice(), Instant::now()).await?;
+        Ok(self.seal_state().keyring.read().open_wrapped(envelope))
+    }
+
+    /// Checks an input as every call does, apart from the application's [secret fields](crate::secret_fields).
     ///
     /// # Errors
     /// If it has a field `$opened`. [With readers](Self::with_sealed_for), also if it has no envelope, or one that others can read.
@@ -107,9 +122,7 @@ impl Client {
             found.into_iter().map(move |(path, envelope)| Shown { key, path, envelope })
         };
         let Shown { key, envelope, .. } = choose(shown(key).chain(shown(b"")).collect(), is_meant)?;
-        let sealed = envelope.bytes().map(|bytes| (envelope.prefix.clone().into_bytes(), bytes));
-        self.fetch_to_read(sealed.as_slice(), Instant::now()).await?;
-        let opening = self.seal_state().keyring.read().open_wrapped(&envelope).ok_or_else(|| {
+        let opening = self.open_wrapped(&envelope).await?.ok_or_else(|| {
             ClientError::Invalid(format!(
                 "this home cannot decrypt the envelope for {}; it is for other recipients, this home has no key from `conclave sealed key`, or it was altered",
                 quoted(&envelope.prefix)

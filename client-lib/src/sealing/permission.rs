@@ -56,10 +56,8 @@ impl Client {
     }
 
     /// The client's organization, which never changes; `None` for an owner.
-    pub(super) async fn organization(
-        &self,
-        called: Instant,
-    ) -> Result<Option<String>, ClientError> {
+    #[doc(hidden)]
+    pub async fn organization(&self, called: Instant) -> Result<Option<String>, ClientError> {
         let entry = match self.known_entry() {
             None => self.read_entry(called).await?,
             known => known,

@@ -13,10 +13,10 @@ use serde_json::Map;
 
 use super::common::json_input::read_json;
 use super::common::receipt_file::{ReceiptFile, ReceiptTo};
-use super::common::sealed_for::SealedFor;
+use super::common::secret_fields::{SecretFields, remedy};
 use super::common::{Common, close, closing};
 use super::dry_run;
-use super::output::{Failure, Format, Table, note, print};
+use super::output::{Failure, Format, Table, note, print, warn};
 
 /// Arguments of `call`.
 #[derive(Debug, Args)]
@@ -31,7 +31,8 @@ pub(super) struct Call {
 /// Arguments of `call` and `query`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Prints the application's reply, which is JSON. A refusal exits with 4, and has a receipt too.")]
+Prints the application's reply, which is JSON. A refusal exits with 4, and has a receipt too. An input with a plain value in \
+a secret field also exits with 4, but is not sent.")]
 pub(super) struct Invoke {
     /// The application, as `conclave applications` lists it
     name: String,
@@ -42,7 +43,7 @@ pub(super) struct Invoke {
     #[arg(long, conflicts_with = "receipt")]
     dry_run: bool,
     #[command(flatten)]
-    sealed_for: SealedFor,
+    secrets: SecretFields,
     #[command(flatten)]
     receipt: ReceiptTo,
 }
@@ -140,9 +141,12 @@ impl Invoke {
         let json = read_json("input", self.json).await?;
         let client =
             if self.dry_run { common.connect() } else { common.connect_for(&self.receipt) };
-        let client = self.sealed_for.apply(client?);
+        let client = self.secrets.apply(client?).with_remedy(remedy);
         // The library lets a query pass without an envelope, but this user has named readers for it.
-        if let Err(error) = client.check_input(&json).await {
+        if kind == Kind::Query
+            && self.secrets.wrap.is_empty()
+            && let Err(error) = client.check_input(&json).await
+        {
             close(&client).await;
             return Err(error.into());
         }
@@ -164,6 +168,7 @@ impl Invoke {
         let replied = closing(&client, async {
             let refused = match result {
                 Ok(replied) => {
+                    replied.warning().inspect(|it| warn(it));
                     if kind == Kind::Call {
                         common.written(replied.height.0);
                     }
@@ -177,8 +182,11 @@ impl Invoke {
                 return Err(Failure::new(ExitCode::Error, RESULT_IS_GONE));
             }
             common.wrote_nothing();
+            refused.warning().inspect(|it| warn(it));
             let mut details = dry_run::refusal_fields(&refused.reply);
-            if matches!(refused.reply, Reason::KeyReused(..)) {
+            if refused.withheld().is_some() {
+                details.insert("withheld".into(), true.into());
+            } else if matches!(refused.reply, Reason::KeyReused(..)) {
                 // The file may hold the receipt of the first call with this key.
                 details.insert("code".into(), "key_reused".into());
             } else {
@@ -190,7 +198,7 @@ impl Invoke {
             }
             Err(Failure::new(
                 ExitCode::Refused,
-                client.refusal_in_words(&refused.reply, kind, &self.name, &json).await,
+                client.words_of(&refused, kind, &self.name, &json).await,
             ))
         });
         let replied = replied.await?;

@@ -1,8 +1,9 @@
 //! `conclave applications`.
 
 use clap::Args;
-use conclave_application::Forms;
+use conclave_application::{Forms, Input};
 use conclave_client_lib::client::Client;
+use conclave_client_lib::secret_fields::Declaration;
 use conclave_client_lib::text::{printable, shown};
 use conclave_config::ExitCode;
 use conclave_consensus::execution::governance::{DeployRun, Deployment};
@@ -15,7 +16,7 @@ use super::output::{Failure, Format, Table, print, print_json};
 /// Arguments of `applications`.
 #[derive(Debug, Args)]
 pub(super) struct List {
-    /// Shows only this application, with each of its deployments and the forms of its inputs
+    /// Shows only this application, with each of its deployments, the forms of its inputs, and their secret fields
     name: Option<String>,
 }
 
@@ -76,6 +77,8 @@ impl Listed {
     fn json(&self) -> Value {
         let mut json = deployment_json((&self.name, &self.deployment));
         (json["deployments"], json["forms"]) = (json!(self.runs), json!(self.forms));
+        let declared = Declaration::of(&self.forms);
+        json["secret_fields"] = json!({"calls": declared.fields(Input::Call), "queries": declared.fields(Input::Query)});
         json
     }
 
@@ -98,9 +101,22 @@ impl Listed {
             lines.extend((!reason.is_empty()).then(|| format!("  failed: {reason}")));
         }
         let Forms { setup, calls, queries } = &self.forms;
-        for (input, samples) in [("setup", setup), ("call", calls), ("query", queries)] {
-            lines.extend(samples.is_empty().then(|| format!("{input:<6} (no sample)")));
-            lines.extend(samples.iter().map(|sample| format!("{input:<6} {sample}")));
+        let declared = Declaration::of(&self.forms);
+        let inputs = [
+            ("setup", Input::Setup, setup),
+            ("call", Input::Call, calls),
+            ("query", Input::Query, queries),
+        ];
+        for (label, input, samples) in inputs {
+            lines.extend(samples.is_empty().then(|| format!("{label:<6} (no sample)")));
+            lines.extend(
+                samples.iter().map(|it| format!("{label:<6} {}", declared.shown(input, it).0)),
+            );
+        }
+        for (label, input, _) in inputs {
+            lines.extend(
+                declared.fields(input).iter().map(|it| format!("secret {it} of a {label}")),
+            );
         }
         lines.iter().map(|line| printable(line) + "\n").collect()
     }

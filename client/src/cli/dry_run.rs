@@ -10,7 +10,7 @@ use conclave_consensus::execution::applications::{Failure as Reason, Kind};
 use serde_json::{Map, Value, json};
 
 use super::common::{Common, closing};
-use super::output::{Failure, Format, print};
+use super::output::{Failure, Format, print, warn};
 
 /// Prints a dry run. It exits as the call would.
 pub(super) async fn run(
@@ -21,6 +21,7 @@ pub(super) async fn run(
     common: &Common,
 ) -> Result<ExitCode, Failure> {
     let tried = closing(client, client.dry_run(name, input_of(kind), input)).await?;
+    warning(&tried).inspect(|it| warn(it));
     if tried.reply.as_ref().err().is_none_or(Reason::is_of_application) {
         match common.format(Format::Simple) {
             Format::Json => print((to_json(&tried, Map::new()) + "\n").as_bytes())?,
@@ -48,6 +49,7 @@ pub(super) fn to_json(tried: &DryRun, mut fields: Map<String, Value>) -> String 
     {
         fields.insert(name.into(), number.into());
     }
+    fields.extend(warning(tried).map(|it| ("warning".to_owned(), it.into())));
     let reply = match &tried.reply {
         Ok(reply) => format!(r#""reply":{},"#, one_line_of_json(reply)),
         Err(why) => {
@@ -58,6 +60,10 @@ pub(super) fn to_json(tried: &DryRun, mut fields: Map<String, Value>) -> String 
     };
     let events = Vec::from_iter(tried.events.iter().map(emitted_json)).join(",");
     format!(r#"{{{reply}"events":[{events}],{}"#, &Value::from(fields).to_string()[1..])
+}
+
+fn warning(tried: &DryRun) -> Option<&str> {
+    Some(tried.remark.as_str()).filter(|it| tried.reply.is_ok() && !it.is_empty())
 }
 
 /// The fields by which a program tells an application's failures apart: a `code`, and the `reason` of a refusal.
@@ -94,6 +100,9 @@ fn lines(DryRun { reply, writes, events, forgotten, fuel, fuel_max, .. }: &DryRu
     if *forgotten > 0 {
         line("forget", &[format!("up to {forgotten} events").as_bytes()]);
     }
-    line("fuel", &[format!("{fuel} of {fuel_max}").as_bytes()]);
+    // An input that was withheld has not run.
+    if *fuel_max > 0 {
+        line("fuel", &[format!("{fuel} of {fuel_max}").as_bytes()]);
+    }
     text
 }

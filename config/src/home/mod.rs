@@ -34,6 +34,8 @@ pub mod ownership;
 pub mod recipient_file;
 pub mod replica_keys;
 pub mod restoring;
+#[doc(hidden)]
+pub mod samples_file;
 pub mod seals_file;
 
 use crate::error::ConfigError;

@@ -251,3 +251,40 @@ fn verified_receipt(browser: &Browser, cluster: &Cluster) -> String {
     ];
     cluster.conclave(0, &verify).succeeds().stdout
 }
+
+#[test]
+fn the_form_names_its_signer_and_wraps_a_secret_for_the_chosen_readers() {
+    let Some(browser) = Browser::start(1280, 720) else { return };
+    let cluster = invoices::start(Setup::default());
+    let sh = |script: &str| crate::sealed::sh(&cluster, script).succeeds();
+    sh(&format!(
+        r#"client 0 call invoices '{}'; client 1 call invoices '{{"accept":["acme/7"]}}'
+        owner 0 sealed recipient >file; owner 2 sealed create initech/acme/ file
+        for id in 0 2; do owner $id sealed key --out net/client$id; done"#,
+        invoices::drafts(7..8, 1 << 50)
+    ));
+    let page = Page::of(
+        &["view", "--listen", "127.0.0.1:0", "--timeout", "60s"],
+        Some(&cluster.client_home(2)),
+    );
+    browser.open(&format!("{}#applications/invoices", page.url()));
+    browser.until_text(".invoke .caller", "initech");
+    // The form has not seen this input being typed, and so has asked for no readers.
+    let bid = r#"{"bid":{"id":"acme/7","rate":918273645}}"#;
+    send(&browser, bid, "bid.rate is secret");
+    browser.click(".samples button:nth-of-type(3)");
+    browser.until_text(".secrets", "Secret: bid.rate.");
+    assert_eq!(
+        browser.value("document.querySelector('textarea').value"),
+        r#"{"bid":{"id":"text","rate":"secret"}}"#
+    );
+    assert_eq!(browser.value("document.querySelector('.invoke form').checkValidity()"), false);
+    browser.until_text(".secrets select", "You, acme (initech/acme/)");
+    browser.run("Object.assign(document.querySelector('[name=readers]'), { value: '0' }).form.about.value = 'acme/7'");
+    send(&browser, bid, "The call took effect.");
+    browser.until_text(".emitted li", r#""$opened":918273645"#);
+    browser.inspect("applications-secret");
+    let rival = sh("client 3 events invoices --last 1 --no-follow | client 3 sealed open").stdout;
+    assert!(rival.contains("initech/acme/") && !rival.contains("918273645"), "{rival}");
+    assert_eq!(browser.complaints(), [""; 0]);
+}

@@ -8,6 +8,7 @@ mod recipients;
 mod recovery;
 mod renewal;
 mod requests;
+mod secret_fields;
 mod takeover;
 
 use conclave_tests::shell::Shell;

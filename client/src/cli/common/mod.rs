@@ -11,6 +11,7 @@ pub(crate) mod observer;
 pub(crate) mod receipt_file;
 pub(crate) mod sealed_for;
 pub(crate) mod sealed_values;
+pub(crate) mod secret_fields;
 mod streams;
 pub(crate) mod typed;
 

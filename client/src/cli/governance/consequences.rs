@@ -1,11 +1,13 @@
-//! The effects that a vote has on seals, events and other proposals, which its own words do not show.
+//! The effects that a vote has on seals, secret fields, events and other proposals, which its own words do not show.
 
 use conclave_client_lib::client::Client;
+use conclave_client_lib::secret_fields::Declaration;
 use conclave_config::ExitCode;
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::applications::{Advice, Failure as Reason, Inquiry};
 use conclave_consensus::execution::governance::extended::{self, ListedMotion};
 use conclave_consensus::execution::governance::{Deploy, EventPrefixes, Motion, Overview};
+use conclave_module::Module;
 
 use super::{ask, report};
 use crate::cli::output::{Failure, warn};
@@ -61,6 +63,23 @@ pub(super) fn of_configuration(overview: &Overview, motion: &ListedMotion) -> Ve
             )
         })
         .collect()
+}
+
+/// Warns if an upgrade makes secret fields public. A caller who then forgets to wrap one publishes its value.
+pub(super) async fn of_module(
+    client: &Client,
+    deploy: &Deploy,
+    module: &Module,
+) -> Result<Option<String>, Failure> {
+    let now = client.declaration(&deploy.application).await?;
+    if !now.has_secrets() {
+        return Ok(None);
+    }
+    let dropped =
+        Vec::from_iter(now.dropped_by(&Declaration::of(&module.forms().unwrap_or_default())));
+    Ok((!dropped.is_empty()).then(|| {
+        format!("this version no longer declares {dropped:?} secret, so clients would send plain values there")
+    }))
 }
 
 async fn of_expulsion(client: &Client, name: &str) -> Result<Vec<String>, Failure> {

@@ -136,8 +136,9 @@ async fn check(
     if module.as_ref().is_some_and(Module::needs_version_4) {
         ask::require(overview, ClusterVersion::FOURTH, "a module with events, SHA-256 or Ed25519")?;
     }
-    if module.is_none() {
-        warnings.extend(deploying::require_code(client, overview, (deploy, digest)).await?);
+    match &module {
+        Some(module) => warnings.extend(consequences::of_module(client, deploy, module).await?),
+        None => warnings.extend(deploying::require_code(client, overview, (deploy, digest)).await?),
     }
     if !force {
         warnings.extend(rehearsal::rehearse(client, overview, deploy, module).await?);

@@ -1,22 +1,20 @@
-//! The routes of the screen "Applications": what is deployed and by whose votes, its events, and calls and queries.
+//! The routes of the screen "Applications": what is deployed and by whose votes, and its events.
 
 use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
-use conclave_client_lib::applications::{ApplicationError, Replied};
 use conclave_client_lib::client::Client;
 use conclave_client_lib::events::Event;
 use conclave_client_lib::text::printable;
 use conclave_config::program::terminal::for_terminal;
 use conclave_consensus::common::version::ClusterVersion;
-use conclave_consensus::execution::applications::Kind;
 use conclave_consensus::execution::governance::{Closing, DeployRun, Deployments, Overview};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
+use super::calling;
 use super::site::{Reply, Site};
-use crate::cli::common::json_input::check_json;
 use crate::cli::common::sealed_values::with_inputs_opened;
 use crate::cli::deployments::deployment_json;
 
@@ -25,21 +23,13 @@ const EVENTS_SHOWN: u32 = 20;
 pub(super) fn routes() -> Router<Site> {
     Router::new()
         .route("/applications", post(applications))
-        .route("/applications/forms", post(forms))
-        .route("/applications/invoke", post(invoke))
+        .route("/applications/forms", post(calling::forms))
+        .route("/applications/invoke", post(calling::invoke))
 }
 
 #[derive(Deserialize)]
 struct Named {
     name: String,
-}
-
-#[derive(Deserialize)]
-struct Invocation {
-    name: String,
-    is_call: bool,
-    /// JSON as it was typed. It stays text both ways, because a browser rounds numbers of more than 53 bits.
-    input: String,
 }
 
 /// Replies with all applications, and the deployments of the named one; without a name, of the first that runs. This
@@ -92,37 +82,6 @@ async fn events(client: &Client, name: &str) -> Result<Option<Value>, String> {
     Ok(Some(shown.into()))
 }
 
-/// Replies with samples of an application's calls and queries.
-async fn forms(State(site): State<Site>, Json(Named { name }): Json<Named>) -> Reply {
-    let forms = site.client.forms(&name).await.unwrap_or_default();
-    Ok(Json(json!({ "calls": forms.calls, "queries": forms.queries })))
-}
-
-/// Runs a call or a query. A refusal is a result, and has a receipt like a reply.
-async fn invoke(State(site): State<Site>, Json(asked): Json<Invocation>) -> Reply {
-    let (client, name, input) = (&site.client, &asked.name, asked.input.trim());
-    check_json("input", input).map_err(|failure| failure.message)?;
-    let (kind, result) = if asked.is_call {
-        (Kind::Call, client.call_json(name, input).await)
-    } else {
-        (Kind::Query, client.query_json(name, input).await)
-    };
-    Ok(Json(match result {
-        Ok(replied) => {
-            let reply = with_inputs_opened(client, replied.reply.clone().into()).await;
-            result_json(&replied, false, &String::from_utf8_lossy(&reply))
-        }
-        Err(ApplicationError::Refused(refused)) => {
-            let text = client.refusal_in_words(&refused.reply, kind, name, input).await;
-            result_json(&refused, true, &text)
-        }
-        Err(error) if error.is_unknown() => {
-            json!({ "error": error.to_string(), "is_unknown": true })
-        }
-        Err(error) => return Err(error.into()),
-    }))
-}
-
 /// The registry's applications, and those whose first version is proposed or has recently failed.
 fn listed(overview: &Overview, deployments: &Deployments) -> BTreeMap<String, Value> {
     let state = &overview.governance;
@@ -161,15 +120,5 @@ fn run_json(run: &DeployRun) -> Value {
         "is_module": run.is_module,
         "approved_by": run.approved_by,
         "reason": printable(&run.reason),
-    })
-}
-
-fn result_json<T>(result: &Replied<T>, is_refused: bool, text: &str) -> Value {
-    json!({
-        "is_refused": is_refused,
-        "text": if is_refused { printable(text) } else { for_terminal(text.as_bytes()) },
-        "height": result.height.0,
-        "is_ordered": result.position().is_some(),
-        "receipt": result.receipt().and_then(|receipt| String::from_utf8(receipt).ok()),
     })
 }

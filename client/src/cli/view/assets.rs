@@ -15,6 +15,7 @@ const FILES: &[(&str, &str)] = embed![
     "applications-events.js",
     "applications-form.js",
     "applications-rows.js",
+    "applications-secrets.js",
     "applications-versions.js",
     "applications.css",
     "applications.js",

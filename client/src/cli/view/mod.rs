@@ -23,6 +23,7 @@
 
 mod applications;
 mod assets;
+mod calling;
 mod chain;
 pub(in crate::cli) mod demonstration;
 mod difference;

@@ -48,7 +48,7 @@ pub enum Withheld {
     ForeignEnvelope(String),
     /// The writer has named its readers, and an input has no envelope.
     #[error(
-        "the input has no envelope, so every organization could read all of it; encrypt its secret with `conclave sealed wrap`"
+        "the input has no envelope, so every organization could read all of it; wrap its secret fields, as with --wrap"
     )]
     Unwrapped,
     /// An input has the plaintext of an envelope.

@@ -60,6 +60,10 @@ struct Body {
     height: u64,
     position: Option<String>,
     repeated: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    withheld: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    warning: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     receipt: Option<Box<RawValue>>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -102,7 +106,7 @@ impl Api {
         if keys.next().is_some() {
             return Err(Cause::Malformed.because("the header Idempotency-Key is repeated"));
         }
-        let client = if is_call { self.with_readers_of(query)? } else { self.client.clone() };
+        let client = self.with_secrets_of(query)?;
         let invocation = Invocation {
             client,
             kind,
@@ -203,8 +207,7 @@ impl Api {
             Err(ApplicationError::Refused(refused)) => {
                 let mut problem = problem(&refused.reply, application);
                 if refused.reply.is_of_application() && !is_lookup {
-                    problem.message =
-                        client.refusal_in_words(&refused.reply, *kind, application, json).await;
+                    problem.message = client.words_of(&refused, *kind, application, json).await;
                 }
                 if let Failure::Repeated(first) = refused.reply {
                     return Ok(OwnResponse {
@@ -283,6 +286,8 @@ impl Body {
             height: replied.height.0,
             position,
             repeated: replied.is_repeated(),
+            withheld: replied.withheld().is_some(),
+            warning: replied.warning().map(str::to_owned),
             ..Self::default()
         }
     }

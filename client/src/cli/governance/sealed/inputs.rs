@@ -16,7 +16,7 @@ use crate::cli::output::{Failure, note, print, warn};
 /// Arguments of `sealed wrap`.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Each run makes another envelope, so a call that is sent again has to reuse the first."
+    after_help = "Each run makes another envelope, so a call that is sent again has to reuse the first. `call --wrap` spares you that."
 )]
 pub(super) struct Wrap {
     /// The sealed prefix

@@ -1,25 +1,30 @@
 // The card that sends a call or a query to an application, and shows the reply or the refusal with its receipt.
 
 import { call } from "./api.js";
+import { secretsPart } from "./applications-secrets.js";
 import { download, fill, foreign, h, icon } from "./dom.js";
 import { card, mark } from "./frame.js";
 import { blockAddress, newestOnly } from "./ledger-parts.js";
 import { capital, cut, indented, number } from "./words.js";
 
+const NO_FORMS = { calls: { samples: [], secrets: [] }, queries: { samples: [], secrets: [] }, signer: undefined, seals: [] };
+
 /** The card. `show` takes an entry of the list of applications, and whether the cluster's replicas sign. */
 export function formCard() {
   let [name, version, state, isCall, proves] = [undefined, undefined, undefined, true, false];
-  let forms = { calls: [], queries: [] };
+  let forms = NO_FORMS;
+  const secrets = secretsPart();
   /** The text of the kind that is not chosen. */
   let draft = "";
   const input = h("textarea", { "aria-label": "Input as JSON", placeholder: "The input, as JSON", spellcheck: "false", autocapitalize: "off", required: true,
+    oninput: () => secrets.follow(input.value),
     onkeydown: event => event.key === "Enter" && !event.repeat && (event.ctrlKey || event.metaKey) && form.requestSubmit() });
   const kinds = ["Call", "Query"].map((kind, i) => h("button", { type: "button", "data-kind": kind, onclick: () => choose(i === 0) }, kind));
   const [samples, note] = [h(".row.samples"), h("span.soft.small")];
   // A call can be over before the second half of a double click.
   const send = h("button.main.end", { id: "send", onclick: event => { if (event.detail > 1) event.preventDefault(); } });
   const result = h(".outcome", { role: "status" });
-  const form = h("form", { onsubmit }, h(".switch", kinds), samples, input, h(".row", note, send), result);
+  const form = h("form", { onsubmit }, h(".switch", kinds), samples, input, secrets.element, h(".row", note, send), result);
   const absent = h("p.empty", "No version is in force, so there is nothing to call.");
   const { element, head } = card("invoke", form, absent);
   const newestForms = newestOnly();
@@ -35,7 +40,7 @@ export function formCard() {
       say("", h("p.empty", proves ? "The reply or the refusal appears here, with its receipt." : "The reply or the refusal appears here."));
     }
     [name, version, state] = [chosen.application, chosen.version, chosen.state];
-    offer({ calls: [], queries: [] });
+    offer(NO_FORMS);
     // The form works without samples.
     newestForms(call("applications/forms", { name }), offer, () => null);
   }
@@ -47,11 +52,14 @@ export function formCard() {
 
   function choose(wantsCall) {
     if (wantsCall !== isCall) [input.value, draft, isCall] = [draft, input.value, wantsCall];
-    const texts = isCall ? forms.calls : forms.queries;
+    const { samples: texts, secrets: paths } = isCall ? forms.calls : forms.queries;
     input.value ||= texts[0] ?? "";
+    secrets.offer(paths, forms.seals);
+    secrets.follow(input.value);
     kinds.forEach((button, i) => { button.ariaPressed = String(isCall === (i === 0)); });
     fill(samples, texts.length > 1 && [h("span.soft.small", "Start from"), texts.map(sample)]);
-    note.textContent = isCall ? "This client’s key signs the call, and the ledger keeps it for good." : "A query changes no key.";
+    const signer = forms.signer ? h("strong.caller", foreign(forms.signer)) : "This client";
+    fill(note, isCall ? [signer, " signs the call, and every organization keeps it for good."] : "A query changes no key.");
     send.textContent = isCall ? "Send the call" : "Send the query";
   }
 
@@ -59,6 +67,7 @@ export function formCard() {
   function sample(text) {
     const onclick = () => {
       input.value = text;
+      secrets.follow(text);
       input.focus();
     };
     return h("button", { type: "button", onclick }, foreign(cut(text.match(/"([^"]+)"/)?.[1] ?? text, 20)));
@@ -68,7 +77,7 @@ export function formCard() {
     event.preventDefault();
     // A second press would make a second payment.
     if (send.ariaDisabled === "true") return;
-    const asked = { name, is_call: isCall, input: input.value };
+    const asked = { name, is_call: isCall, input: input.value, wrap: secrets.chosen() };
     send.ariaDisabled = "true";
     say("", h("p.empty.running", "Waiting for the replicas…"));
     try {
@@ -89,12 +98,14 @@ export function formCard() {
   return { element, show };
 }
 
-function described({ name, is_call }, { is_refused, text, height, is_ordered, receipt }, proves) {
-  const headline = is_refused ? "Refused, and nothing changed." : is_call ? "The call took effect." : "The query has a reply.";
+function described({ name, is_call }, { is_refused, is_withheld, warning, text, height, is_ordered, receipt }, proves) {
+  if (is_withheld) return [h("strong", "Withheld, to keep a secret."), h("p.scroll", { tabindex: 0 }, foreign(`${capital(text)}.`))];
+  const headline = is_refused ? (is_ordered ? "Refused; the ledger keeps the input." : "Refused, and nothing changed.") : is_call ? "The call took effect." : "The query has a reply.";
   const save = () => download(`${name}-receipt-${height}.json`, receipt);
   return [
     h(".row", h("strong", headline), h("span.end", mark(receipt ? "proven" : proves ? "agreed" : "reported"))),
     h(is_refused ? "p.scroll" : "code.scroll", { tabindex: 0 }, foreign(is_refused ? `${capital(text)}.` : indented(text))),
+    warning && h("p", foreign(`Warning: ${warning}.`)),
     h(".row", h("span.soft", foreign(name), is_ordered ? ", in " : ", as of ", h("a", { href: blockAddress(height) }, `block ${number(height)}`)),
       receipt ? h("button.end.receipt", { type: "button", onclick: save }, icon("down"), "Get the receipt") : h("span.soft.end", "There is no receipt.")),
   ];

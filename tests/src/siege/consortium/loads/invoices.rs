@@ -51,14 +51,12 @@ impl Invoices {
         has_receipts: bool,
     ) {
         let id = format!("Harbor/{number}");
-        let call = |caller: &Organization, kind: &str, input: Value| {
-            let response = caller.post(
-                "applications/invoices/call",
-                Some(&format!("{kind}-{number}")),
-                &input,
-            );
+        let call_with = |parameters: &str, caller: &Organization, kind: &str, input: Value| {
+            let route = format!("applications/invoices/call?{parameters}");
+            let response = caller.post(&route, Some(&format!("{kind}-{number}")), &input);
             response.map(|_| self.expected.lock().push(json!([kind, id, caller.name])))
         };
+        let call = |caller, kind, input| call_with("", caller, kind, input);
         let draft = json!({"number": number, "buyer": buyer.name, "amount": 100, "due_ms": 1_u64 << 50, "document": "a".repeat(64)});
         call(supplier, "registered", json!({"register": [draft]})).expect("a new invoice");
         call(buyer, "accepted", json!({"accept": [id]})).expect("a registered invoice");
@@ -66,14 +64,34 @@ impl Invoices {
         let winning = winner
             .post(&format!("wrap?prefix=Customs/Harbor/&about={id}"), None, &json!(WINNING_RATE))
             .expect("an envelope");
-        let losing = loser
-            .command(&format!("sealed wrap Insurer/Harbor/ --about {id} {SEALED_MARKER}"))
-            .succeeds()
-            .json();
         call(winner, "bid", json!({"bid": {"id": id, "rate": winning}})).expect("a listed bank");
-        // The owners sometimes strike this bank from the list.
-        if let Err(refusal) = call(loser, "bid", json!({"bid": {"id": id, "rate": losing}})) {
-            assert_eq!(refusal["reason"], "only the listed banks may bid");
+        // The other bank makes a mistake first, and then has its gateway wrap each attempt.
+        let losing = json!({"bid": {"id": id, "rate": SEALED_MARKER}});
+        let mistakes = [
+            losing.clone(),
+            json!({"bid": {"id": id, "price": SEALED_MARKER}}),
+            losing.to_string().into(),
+        ];
+        let mistake = mistakes[number as usize % mistakes.len()].clone();
+        assert_eq!(call(loser, "bid", mistake).expect_err("a plain rate")["withheld"], true);
+        // The seal sometimes has a third recipient.
+        let readers =
+            [supplier, buyer, winner].map(|it| format!("&sealed_for={}", it.name)).concat();
+        let open =
+            |route, bid: &Value| supplier.post(route, None, bid).expect("JSON")["$opened"].take();
+        match call_with(&format!("wrap=rate&about={id}{readers}"), loser, "bid", losing) {
+            Ok(()) => {
+                let row =
+                    supplier.command(&format!("get invoices/inv/rows/{id} --print-value-only"));
+                let bid = &row.succeeds().json()["bids"][&loser.name];
+                assert_eq!(
+                    open("open", bid),
+                    SEALED_MARKER,
+                    "the supplier cannot read a bid on {id}"
+                );
+            }
+            // The owners sometimes strike this bank from the list.
+            Err(refusal) => assert_eq!(refusal["reason"], "only the listed banks may bid"),
         }
 
         if has_receipts && number.is_multiple_of(DISCLOSED_EVERY) {
@@ -88,8 +106,6 @@ impl Invoices {
                 )
                 .succeeds();
         }
-        let open = |route, bid| supplier.post(route, None, bid).expect("JSON")["$opened"].take();
-        assert_eq!(open("open", &losing), SEALED_MARKER, "the supplier cannot read a bid on {id}");
         let award =
             json!({"id": id, "bank": winner.name, "opening": open("open?disclose=true", &winning)});
         call(supplier, "financed", json!({"award": award})).expect("the opening of a bid");

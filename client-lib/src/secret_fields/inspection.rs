@@ -1,0 +1,300 @@
+//! Looks for plain secrets in an input, also where a mistake has moved them.
+
+use conclave_application::Input;
+use conclave_application::declaration::{Place, are_envelope_fields};
+use conclave_consensus::clients::json_fields::of_object;
+use conclave_consensus::clients::sealing::inputs::Wrapped;
+use serde_json::value::RawValue;
+use std::cell::OnceCell;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::declaration::Declaration;
+use super::splicing::{DEPTH_MAX, items_of, splice};
+use crate::text::printable_start;
+
+/// The digits of an envelope up to the end of its commitment. Every real one has more.
+const SEALED_DIGITS_MIN: usize = 144;
+
+/// A path for people shows its last steps, and the beginning of each.
+const STEPS_SHOWN_MAX: usize = 8;
+const STEP_CHARACTERS_MAX: usize = 40;
+
+type Fields<'a> = [(String, &'a RawValue)];
+
+/// The findings in one input.
+#[derive(Debug, Default)]
+pub(super) struct Inspection<'d, 'a> {
+    /// Whether the input is not JSON.
+    pub(super) is_broken: bool,
+    /// The plain values in secret fields and in envelopes.
+    pub(super) exposed: Vec<Finding<'d, 'a>>,
+    /// The values that are secrets if the input is malformed. Only the application's parser can tell.
+    pub(super) suspects: Vec<Finding<'d, 'a>>,
+    /// Whether the samples fail to account for some part of the input.
+    pub(super) has_unknown: bool,
+}
+
+/// A value that is not to be sent.
+#[derive(Debug)]
+pub(super) struct Finding<'d, 'a> {
+    pub(super) value: &'a RawValue,
+    /// Its path in the input, for people.
+    pub(super) path: String,
+    /// The declared field for which it stands; `None` for an envelope that is not declared.
+    pub(super) secret: Option<&'d str>,
+}
+
+/// The place that a value has in the samples.
+#[derive(Clone, Copy)]
+struct Match<'d> {
+    place: &'d Place,
+    /// Whether the application's parser is bound to agree. Otherwise the match is a guess.
+    is_sure: bool,
+}
+
+struct Walk<'d, 'a> {
+    declaration: &'d Declaration,
+    /// Only an input with unknown parts needs them.
+    carriers: OnceCell<BTreeMap<BTreeSet<&'d str>, &'d Place>>,
+    path: Vec<String>,
+    /// The names of the secret fields that belong into the input's objects, with their declared paths.
+    expected: BTreeMap<&'d str, &'d str>,
+    /// The plain values of unknown fields, which are suspect if they have such a name.
+    strays: Vec<(String, Finding<'d, 'a>)>,
+    found: Inspection<'d, 'a>,
+}
+
+impl<'d, 'a> Inspection<'d, 'a> {
+    pub(super) fn of(declaration: &'d Declaration, input: Input, json: &'a str) -> Self {
+        let Ok(value) = serde_json::from_str(json) else {
+            return Self { is_broken: true, has_unknown: true, ..Self::default() };
+        };
+        let mut walk = Walk {
+            declaration,
+            carriers: OnceCell::new(),
+            path: Vec::new(),
+            expected: BTreeMap::new(),
+            strays: Vec::new(),
+            found: Self::default(),
+        };
+        walk.visit(value, declaration.root(input).map(|place| Match { place, is_sure: true }));
+        let Walk { expected, strays, mut found, .. } = walk;
+        found.suspects.extend(strays.into_iter().filter_map(|(name, stray)| {
+            Some(Finding { secret: Some(expected.get(name.as_str())?), ..stray })
+        }));
+        found
+    }
+
+    /// Whether the input may be sent without further questions.
+    pub(super) fn is_clear(&self) -> bool {
+        !self.is_broken && self.exposed.is_empty() && self.suspects.is_empty()
+    }
+
+    /// The input with a dummy of the same JSON type in place of each suspect value.
+    pub(super) fn with_dummies(&self, json: &str) -> String {
+        let dummy = |value: &RawValue| match value.get().as_bytes()[0] {
+            b'{' => "{}",
+            b'[' => "[]",
+            b'"' => "\"text\"",
+            b't' | b'f' => "true",
+            _ => "1",
+        };
+        splice(json, self.suspects.iter().map(|it| (it.value, dummy(it.value).into())).collect())
+    }
+}
+
+impl<'d> Match<'d> {
+    fn guess(place: &'d Place) -> Self {
+        Self { place, is_sure: false }
+    }
+
+    fn below(self, place: Option<&'d Place>) -> Option<Self> {
+        Some(Self { place: place?, ..self })
+    }
+
+    /// The field of this name. A struct or enum with the sole field `text` looks like a map, so an entry is only a guess.
+    fn field(self, name: &str) -> Option<Self> {
+        self.below(self.place.fields().get(name)).or_else(|| self.place.entry().map(Self::guess))
+    }
+}
+
+impl<'d, 'a> Walk<'d, 'a> {
+    fn visit(&mut self, value: &'a RawValue, at: Option<Match<'d>>) {
+        match (value.get().as_bytes()[0], at) {
+            (b'n', _) => {}
+            (_, Some(Match { place, is_sure })) if place.is_secret() => {
+                if !is_envelope(value) {
+                    let finding = self.finding(value, place.secret());
+                    if is_sure { &mut self.found.exposed } else { &mut self.found.suspects }
+                        .push(finding);
+                }
+            }
+            _ if self.path.len() == DEPTH_MAX => self.found.has_unknown = true,
+            (b'{', _) => self.visit_object(value, at),
+            (b'[', _) => self.visit_array(value, at),
+            (_, Some(Match { place, .. })) => self.visit_scalar(value, place),
+            (_, None) => {}
+        }
+    }
+
+    /// A scalar in place of the object around a secret may be that secret, or the object encoded once more.
+    fn visit_scalar(&mut self, value: &'a RawValue, place: &'d Place) {
+        self.found.has_unknown |= !place.has_scalar();
+        let is_name = value.get().starts_with('"') && !value.get().contains(['{', '[']);
+        let may_be_enum = place.has_scalar() || place.objects().iter().any(|it| it.len() == 1);
+        if !(is_name && may_be_enum) {
+            self.suspect(value, place.secret());
+        }
+    }
+
+    fn visit_array(&mut self, value: &'a RawValue, at: Option<Match<'d>>) {
+        let list = at.filter(|it| it.place.item(0).is_some());
+        // serde reads a struct from an array too.
+        let names = at.and_then(|it| <&[_; 1]>::try_from(it.place.objects()).ok()).map(|it| &it[0]);
+        if let (None, None, Some(at)) = (list, names, at)
+            && self.suspect(value, at.place.secret())
+        {
+            return;
+        }
+        let below = |index: usize| match list {
+            Some(list) => list.below(list.place.item(index)),
+            None => at.zip(names).and_then(|(at, names)| at.field(names.get(index)?)),
+        };
+        let items = items_of(value);
+        let sampled = list.map_or(names.map_or(0, Vec::len), |it| it.place.item_count());
+        let lacking = (items.len()..sampled).find_map(|index| below(index)?.place.secret());
+        for (index, item) in items.into_iter().enumerate() {
+            self.found.has_unknown |= below(index).is_none();
+            self.path.push(index.to_string());
+            self.visit(item, below(index));
+            if is_plain(item) {
+                self.suspect(item, lacking);
+            }
+            self.path.pop();
+        }
+    }
+
+    fn visit_object(&mut self, value: &'a RawValue, at: Option<Match<'d>>) {
+        // One item may stand where a list of them belongs.
+        let item = at.filter(|it| it.place.objects().is_empty()).and_then(|it| it.place.item(0));
+        if let Some(item) = item {
+            self.found.has_unknown = true;
+            return self.visit(value, Some(Match::guess(item)));
+        }
+        let Ok(fields) = of_object(value) else {
+            // One of its names is not Unicode.
+            self.found.has_unknown = true;
+            self.suspect(value, at.and_then(|it| it.place.secret()));
+            return;
+        };
+        if are_envelope_fields(fields.iter().map(|(name, _)| name.as_str())) {
+            if !is_envelope(value) {
+                self.found.exposed.push(self.finding(value, None));
+            }
+            return;
+        }
+        for (name, field) in at.iter().flat_map(|it| it.place.fields()) {
+            let values = [Some(field), field.item(0), field.entry()].into_iter().flatten();
+            self.expected.extend(
+                values
+                    .filter(|it| it.is_secret())
+                    .find_map(|it| Some((name.as_str(), it.secret()?))),
+            );
+        }
+        let guesses = OnceCell::new();
+        for (name, field) in &fields {
+            self.path.push(name.clone());
+            match at.and_then(|it| it.field(name)) {
+                known @ Some(_) => self.visit(field, known),
+                None => {
+                    let place = at.map(|it| it.place);
+                    let (carrier, lacking) = *guesses.get_or_init(|| {
+                        (self.carrier(&fields), place.and_then(|it| lacking(it, &fields)))
+                    });
+                    let guess = carrier
+                        .and_then(|it| it.fields().get(name))
+                        .or_else(|| similar(place?, name));
+                    self.visit_unknown((name, field), guess, lacking);
+                }
+            }
+            self.path.pop();
+        }
+    }
+
+    /// Visits a field that no sample has here. `lacking` is a secret field that its object should have had.
+    fn visit_unknown(
+        &mut self,
+        (name, value): (&str, &'a RawValue),
+        guess: Option<&'d Place>,
+        lacking: Option<&'d str>,
+    ) {
+        self.found.has_unknown = true;
+        if guess.and_then(Place::secret).is_some() {
+            return self.visit(value, guess.map(Match::guess));
+        }
+        if is_plain(value) {
+            if self.suspect(value, lacking) {
+                return;
+            }
+            self.strays.push((name.to_owned(), self.finding(value, None)));
+        }
+        self.visit(value, None);
+    }
+
+    /// The sampled object with exactly the same names, if it leads to a secret.
+    fn carrier(&self, fields: &Fields<'_>) -> Option<&'d Place> {
+        let names = BTreeSet::from_iter(fields.iter().map(|(name, _)| name.as_str()));
+        let mut carriers = self.carriers.get_or_init(|| self.declaration.carriers()).iter();
+        carriers.find(|(sampled, _)| sampled.iter().eq(&names)).map(|(_, place)| *place)
+    }
+
+    /// Suspects a value of being this secret, if there is one. Returns whether it did.
+    fn suspect(&mut self, value: &'a RawValue, secret: Option<&'d str>) -> bool {
+        if secret.is_some() {
+            self.found.suspects.push(self.finding(value, secret));
+        }
+        secret.is_some()
+    }
+
+    fn finding(&self, value: &'a RawValue, secret: Option<&'d str>) -> Finding<'d, 'a> {
+        let steps = &self.path[self.path.len().saturating_sub(STEPS_SHOWN_MAX)..];
+        let steps = Vec::from_iter(steps.iter().map(|it| printable_start(it, STEP_CHARACTERS_MAX)));
+        let path = if steps.is_empty() { "the input".to_owned() } else { steps.join(".") };
+        Finding { value, path, secret }
+    }
+}
+
+/// A secret that these fields lack, although they otherwise resemble a sampled struct. An object with one field may be an enum.
+fn lacking<'d>(place: &'d Place, fields: &Fields<'_>) -> Option<&'d str> {
+    let known =
+        fields.iter().map(|(name, _)| name).filter(|name| place.fields().contains_key(*name));
+    let known = BTreeSet::from_iter(known);
+    let resembles =
+        |names: &&Vec<String>| names.len() > 1 && known.iter().all(|it| names.contains(it));
+    let mut absent =
+        place.objects().iter().filter(resembles).flatten().filter(|it| !known.contains(it));
+    absent.find_map(|name| place.fields()[name].secret())
+}
+
+/// The field that leads to a secret, and whose name is one slip of the finger away from this one.
+fn similar<'d>(place: &'d Place, name: &str) -> Option<&'d Place> {
+    let letters = |name: &str| name.to_lowercase().replace(['_', '-'], "");
+    let name = letters(name);
+    let is_near = |other: &str| {
+        name.len().abs_diff(other.len()) <= 4 && strsim::osa_distance(&name, other) <= 1
+    };
+    let mut fields = place.fields().iter().filter(|(_, field)| field.secret().is_some());
+    fields.find(|(sampled, _)| is_near(&letters(sampled))).map(|(_, field)| field)
+}
+
+/// Whether this is neither null nor an envelope.
+pub(super) fn is_plain(value: &RawValue) -> bool {
+    value.get() != "null" && !is_envelope(value)
+}
+
+/// Whether this is an envelope that holds a ciphertext.
+pub(super) fn is_envelope(value: &RawValue) -> bool {
+    serde_json::from_str(value.get()).is_ok_and(|Wrapped { sealed, .. }| {
+        sealed.len() >= SEALED_DIGITS_MIN && sealed.bytes().all(|it| it.is_ascii_hexdigit())
+    })
+}

@@ -1,0 +1,264 @@
+//! Decides whether an input may be sent to an application. Calls, queries, dry runs and explanations all ask here.
+
+use conclave_application::Input;
+use conclave_consensus::clients::frames::read_wire::Consistency;
+use conclave_consensus::clients::sealing::Withheld;
+use conclave_consensus::clients::sealing::inputs::envelopes_in;
+use conclave_consensus::execution::applications::{Advice, Failure, Inquiry};
+use std::sync::Arc;
+use std::time::Instant;
+
+use super::declaration::Declaration;
+use super::fetching::Found;
+use super::inspection::{Finding, Inspection};
+use super::memory::Samples;
+use super::wrapping::{Wrap, wrap_name};
+use crate::applications::ApplicationError;
+use crate::client::Client;
+use crate::error::ClientError;
+use crate::text::printable_start;
+
+/// The most characters of the parser's words in an error.
+const EXPLANATION_CHARACTERS_MAX: usize = 300;
+
+/// How a client treats the inputs of applications.
+#[derive(Clone, Debug)]
+pub(crate) struct Policy {
+    pub(super) wrap: Option<Arc<Wrap>>,
+    /// Whether the caller has said that its inputs hold no secret.
+    is_public: bool,
+    /// Whether a call needs no envelope in spite of named readers, if the application declares that it has no secret.
+    trusts_declarations: bool,
+    /// Tells the user of this program how to wrap a field.
+    remedy: fn(&str) -> String,
+}
+
+impl Default for Policy {
+    fn default() -> Self {
+        let remedy = |field: &str| format!("wrap {field:?} with `Client::with_wrap`");
+        Self { wrap: None, is_public: false, trusts_declarations: false, remedy }
+    }
+}
+
+impl Client {
+    /// The same client, which sends inputs as they are, **even with plain values in secret fields**. That gets a receipt for the
+    /// refusal of an input that the client would otherwise withhold.
+    #[must_use]
+    pub fn with_public_input(mut self) -> Self {
+        self.policy.is_public = true;
+        self
+    }
+
+    /// The same client, whose named readers let a call pass without an envelope if the samples account for all of its input, and the
+    /// application has secret fields elsewhere. With `false` it demands an envelope again.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn trusting_declarations(mut self, trusts: bool) -> Self {
+        self.policy.trusts_declarations = trusts;
+        self
+    }
+
+    /// The same client, with other words for how to wrap a field.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_remedy(mut self, remedy: fn(&str) -> String) -> Self {
+        self.policy.remedy = remedy;
+        self
+    }
+
+    /// Fails unless this input, which is already wrapped, may be sent. Returns a warning if it only looks as if it had a plain secret.
+    pub(crate) async fn admit(
+        &self,
+        application: &str,
+        input: Input,
+        json: &str,
+        called: Instant,
+    ) -> Result<Option<String>, ApplicationError> {
+        let is_unwrapped = input == Input::Call
+            && self.sealed_for().is_some()
+            && envelopes_in(json.as_bytes()).is_empty();
+        self.check_input_of(if is_unwrapped { Input::Query } else { input }, json).await?;
+        // A caller who wraps has named its secret fields, and they may all be null.
+        let lacks_envelope = is_unwrapped && self.policy.wrap.is_none();
+        if self.policy.is_public || input == Input::Setup {
+            return if lacks_envelope {
+                Err(ClientError::from(Withheld::Unwrapped).into())
+            } else {
+                Ok(None)
+            };
+        }
+        let consistency =
+            if input == Input::Call { Consistency::Linearizable } else { self.consistency() };
+        let remembered = self.sample_memory().get(application);
+        if let Some(samples) = remembered
+            .as_ref()
+            .filter(|it| self.lets_pass(it, (input, json), lacks_envelope, consistency))
+        {
+            if samples.is_old(consistency) {
+                self.refresh_samples(application, samples, consistency);
+            }
+            return Ok(None);
+        }
+        Box::pin(async {
+            if input == Input::Call {
+                self.expect_write();
+            }
+            let found = self.samples_or(remembered, application, consistency, called).await?;
+            if lacks_envelope {
+                return Ok(self.require_public(&found, json).map(|()| None)?);
+            }
+            let (samples, failure) = match found {
+                Found::Running(samples) => (samples, Failure::Malformed),
+                Found::Suspended(Some(samples)) => (samples, Failure::Suspended),
+                Found::Unknown(all)
+                    if !self.may_have_secrets(&all, consistency, called).await? =>
+                {
+                    return Ok(None);
+                }
+                Found::Unknown(_) => return Err(unsent(Failure::Unknown)),
+                Found::Suspended(None) => return Err(unsent(Failure::Suspended)),
+            };
+            let inspection = Inspection::of(&samples.declaration, input, json);
+            if !samples.declaration.has_secrets() || inspection.is_clear() {
+                return Ok(None);
+            }
+            if failure == Failure::Suspended {
+                return Err(unsent(failure));
+            }
+            let why = match (self.certain_reason(&inspection), &inspection.suspects[..]) {
+                (None, [suspect, ..]) => {
+                    let copy = inspection.with_dummies(json);
+                    let Some(words) =
+                        self.objection(application, input, copy, consistency, called).await?
+                    else {
+                        return Ok(Some(warning(suspect)));
+                    };
+                    self.suspicion(suspect, &words)
+                }
+                (why, _) => why.unwrap_or_default(),
+            };
+            Err(ApplicationError::withheld(failure, ClientError::withheld(why).to_string()))
+        })
+        .await
+    }
+
+    /// Whether remembered samples suffice to send this input without a wait.
+    fn lets_pass(
+        &self,
+        samples: &Samples,
+        (input, json): (Input, &str),
+        lacks_envelope: bool,
+        consistency: Consistency,
+    ) -> bool {
+        let (declaration, is_old) = (&samples.declaration, samples.is_old(consistency));
+        if lacks_envelope {
+            return self.is_declared_public(declaration, json);
+        }
+        if !declaration.has_secrets() && !is_old {
+            return true;
+        }
+        let inspection = Inspection::of(declaration, input, json);
+        (!declaration.has_secrets() || inspection.is_clear()) && !(is_old && inspection.has_unknown)
+    }
+
+    /// Fetches the samples. If there are remembered ones, they serve when the cluster has not replied in half of the time.
+    async fn samples_or(
+        &self,
+        remembered: Option<Arc<Samples>>,
+        application: &str,
+        consistency: Consistency,
+        called: Instant,
+    ) -> Result<Found, ClientError> {
+        let Some(remembered) = remembered else {
+            return self.fetch_samples(application, consistency, called).await;
+        };
+        let brief = self.clone().with_timeout(self.timeout() / 2);
+        Ok(brief
+            .fetch_samples(application, consistency, called)
+            .await
+            .unwrap_or(Found::Running(remembered)))
+    }
+
+    fn is_declared_public(&self, declaration: &Declaration, json: &str) -> bool {
+        // An application without any secret field may just have failed to declare one.
+        self.policy.trusts_declarations && declaration.has_secrets() && {
+            let inspection = Inspection::of(declaration, Input::Call, json);
+            inspection.is_clear() && !inspection.has_unknown
+        }
+    }
+
+    /// Decides on a call that has named readers and no envelope.
+    fn require_public(&self, found: &Found, json: &str) -> Result<(), ClientError> {
+        let (Found::Running(samples) | Found::Suspended(Some(samples))) = found else {
+            return Err(Withheld::Unwrapped.into());
+        };
+        if self.is_declared_public(&samples.declaration, json) {
+            return Ok(());
+        }
+        let why = self.certain_reason(&Inspection::of(&samples.declaration, Input::Call, json));
+        Err(why.map_or_else(|| Withheld::Unwrapped.into(), ClientError::withheld))
+    }
+
+    /// The reason to withhold an input, if that needs no word from the application's parser.
+    fn certain_reason(&self, inspection: &Inspection<'_, '_>) -> Option<String> {
+        if inspection.is_broken {
+            return Some("the input is not JSON, and may hold a secret".to_owned());
+        }
+        let Finding { path, secret, value } = inspection.exposed.first()?;
+        let remedy = (self.policy.remedy)(wrap_name(secret.unwrap_or(path)));
+        Some(if value.get().starts_with('{') && value.get().contains("\"sealed\"") {
+            format!(
+                "{path} is secret and holds no real envelope; write the plain value there, and {remedy}"
+            )
+        } else {
+            format!("{path} is secret and has no envelope; {remedy}")
+        })
+    }
+
+    fn suspicion(&self, Finding { path, secret, .. }: &Finding<'_, '_>, words: &str) -> String {
+        let (secret, words) =
+            (secret.unwrap_or_default(), printable_start(words, EXPLANATION_CHARACTERS_MAX));
+        let remedy = (self.policy.remedy)(wrap_name(secret));
+        let secret = printable_start(secret, EXPLANATION_CHARACTERS_MAX);
+        format!(
+            "{path} may hold the secret {secret}, and the input is malformed ({words}); correct it, and {remedy}"
+        )
+    }
+
+    /// The words with which the application's parser refuses this input; `None` if it accepts it.
+    async fn objection(
+        &self,
+        application: &str,
+        input: Input,
+        json: String,
+        consistency: Consistency,
+        called: Instant,
+    ) -> Result<Option<String>, ClientError> {
+        let explain = async |json| {
+            let inquiry = Inquiry::Explain(application.to_owned(), input, json);
+            self.check_size(&inquiry.encode()).await.map_err(ClientError::Refused)?;
+            let (advice, _) = self.try_advice(&inquiry, consistency, called).await?;
+            Ok::<_, ClientError>(if let Advice::Explanation(words) = advice {
+                Some(words)
+            } else {
+                None
+            })
+        };
+        // Replicas are silent both if the parser accepts and if they cannot run it. An empty input tells the two apart.
+        let (words, control) = tokio::try_join!(explain(json), explain(String::new()))?;
+        Ok(words.or_else(|| control.is_none().then(|| "or the replicas cannot tell".to_owned())))
+    }
+}
+
+/// The refusal that the cluster would have given, for an input that may hold a secret.
+fn unsent(failure: Failure) -> ApplicationError {
+    let words = format!("{failure}, so nothing was sent");
+    ApplicationError::withheld(failure, words)
+}
+
+fn warning(Finding { path, secret, .. }: &Finding<'_, '_>) -> String {
+    let secret = printable_start(secret.unwrap_or_default(), EXPLANATION_CHARACTERS_MAX);
+    format!(
+        "{path} resembles the secret field {secret}, but the application accepts a plain value there, so every organization can read it"
+    )
+}

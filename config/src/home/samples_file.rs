@@ -1,0 +1,52 @@
+//! `samples-NAME.json`: what a client's home remembers of an application's inputs.
+//!
+//! The samples show which fields are secret, and the file saves the next process a read. It has no secrets itself.
+
+use crate::error::ConfigError;
+use crate::files::replace_file;
+use conclave_consensus::common::types::Timestamp;
+use conclave_crypto::Digest;
+use serde::{Deserialize, Serialize};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// The content of the file.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[doc(hidden)]
+pub struct SamplesFile {
+    /// The cluster.
+    pub cluster: Digest,
+    /// The machine's time when the read began.
+    pub read_at: Timestamp,
+    /// Whether that was a stale read.
+    pub is_stale: bool,
+    /// The samples of calls.
+    pub calls: Vec<String>,
+    /// The samples of queries.
+    pub queries: Vec<String>,
+}
+
+impl SamplesFile {
+    /// Reads the file of an application with a valid name; `None` if it is missing, damaged or another cluster's.
+    #[must_use]
+    pub fn load(directory: &Path, cluster: Digest, application: &str) -> Option<Self> {
+        let bytes = fs::read(path(directory, application)).ok()?;
+        serde_json::from_slice(&bytes).ok().filter(|file: &Self| file.cluster == cluster)
+    }
+
+    /// Writes that file, whole or not at all.
+    ///
+    /// # Errors
+    /// When it cannot be written.
+    ///
+    /// # Panics
+    /// Never: all of it can be written as JSON.
+    pub fn store(&self, directory: &Path, application: &str) -> Result<(), ConfigError> {
+        let text = serde_json::to_string_pretty(self).expect("strings, numbers and lists");
+        replace_file(&path(directory, application), &(text + "\n"))
+    }
+}
+
+fn path(directory: &Path, application: &str) -> PathBuf {
+    directory.join(format!("samples-{application}.json"))
+}
