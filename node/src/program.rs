@@ -211,6 +211,7 @@ fn start(args: StartArgs) -> Result<(), CommandError> {
     let home = NodeHome::load(&args.home)?;
     let _log = log_to_stderr(args.log_format, &home)?;
     warn_of_settings(&home.config);
+    crate::runtime::clocks::follow_jumps(&args.home, &home.genesis);
     if args.accept_build {
         machine::accept_builds();
     }

@@ -4,12 +4,14 @@
 //! decided where fewer than a quorum agree on the time; and a Rejoin is accepted by ledger time, which never goes back.
 //! Where no replica checks the time of a proposal, the proposer checks its own clock against those of its peers.
 
-use conclave_config::date;
-use conclave_consensus::common::membership::Limits;
+use conclave_config::{date, dev_clock};
+use conclave_consensus::common::membership::{Genesis, Limits};
 use conclave_consensus::common::message::{Change, EpochEnd};
 use conclave_consensus::common::types::{ReplicaId, Timestamp};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -156,9 +158,22 @@ impl Clocks {
     }
 }
 
+/// The file with the clock's offset, in a throwaway cluster.
+static OFFSET_FILE: OnceLock<PathBuf> = OnceLock::new();
+
+/// Lets the clock follow the jumps of `conclave application dev`, if that has made this cluster.
+pub(crate) fn follow_jumps(home: &Path, genesis: &Genesis) {
+    if dev_clock::may_jump(genesis) {
+        OFFSET_FILE.get_or_init(|| home.with_file_name(dev_clock::FILE_NAME));
+    }
+}
+
 /// The wall clock as the ledger counts it.
 pub(crate) fn wall() -> Timestamp {
-    Timestamp(millis(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()))
+    // The file is read each time, so that no replica refuses a proposal from after a jump.
+    let offset_ms = OFFSET_FILE.get().and_then(|it| dev_clock::read(it)).unwrap_or(0);
+    let now_ms = millis(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default());
+    Timestamp(now_ms.saturating_add(offset_ms))
 }
 
 fn millis(duration: Duration) -> u64 {

@@ -3,16 +3,17 @@
 use conclave_application::{Forms, Input};
 use conclave_client_lib::applications::reason;
 use conclave_client_lib::client::Client;
+use conclave_client_lib::secret_fields::Declaration;
 use conclave_client_lib::text::printable;
-use conclave_config::home::client_config::ClientHome;
 use conclave_config::shell_word;
 use conclave_consensus::execution::applications::Answer;
 use conclave_consensus::execution::governance::{Deploy, Motion, Operation, Reply};
 use conclave_module::{Module, digest, with_fixed_versions};
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use super::{feed, say};
+use super::partners::Partners;
+use super::{Dev, feed, say};
 use crate::cli::cluster::Cluster;
 use crate::cli::common::json_input::check_json;
 use crate::cli::common::{read_file, text_of};
@@ -28,6 +29,7 @@ pub(super) struct Deployer {
     project: PathBuf,
     /// The home that the sample commands name. Without it they would go to the user's real cluster.
     caller: PathBuf,
+    partners: Partners,
     force: bool,
     /// The cluster's version for the last proposal. It counts the builds.
     number: u32,
@@ -45,20 +47,16 @@ struct Build {
 }
 
 impl Deployer {
-    pub(super) fn new(cluster: &Cluster, project: &Path, force: bool) -> Result<Self, Failure> {
-        let connect = |home: &Path| {
-            Ok(Client::connect_without_receipts(ClientHome::load(home.join("owner"))?)?)
-        };
-        let owners =
-            cluster.nodes.iter().map(|it| connect(&it.home)).collect::<Result<_, Failure>>()?;
-        Ok(Self {
+    pub(super) fn new(cluster: &Cluster, owners: Vec<Client>, options: &Dev) -> Self {
+        Self {
             owners,
             caller: cluster.genesis.with_file_name("client0"),
-            project: project.into(),
-            force,
+            partners: options.partners.clone(),
+            project: options.directory.clone(),
+            force: options.force,
             number: 0,
             in_force: BTreeMap::new(),
-        })
+        }
     }
 
     /// Puts a module into force unless it already is, and says which of the two.
@@ -97,18 +95,30 @@ impl Deployer {
         reply.map_err(|failure| Failure::invalid(reason(&failure)))?;
         feed::show_writes(&name, &writes)?;
         if before.is_none_or(|it| it.forms != build.forms) {
-            for (verb, samples) in [("call", &build.forms.calls), ("query", &build.forms.queries)] {
-                samples.iter().try_for_each(|it| {
-                    say(&format!(
-                        "try: conclave {verb} {name} '{}' --home {}",
-                        printable(it),
-                        shell_word(&self.caller)
-                    ))
-                })?;
-            }
+            self.show_samples(&name, &build.forms)?;
         }
         self.in_force.insert(name.clone(), build);
         Ok(format!("{name} is ready"))
+    }
+
+    fn show_samples(&self, name: &str, forms: &Forms) -> Result<(), Failure> {
+        let (declared, home) = (Declaration::of(forms), shell_word(&self.caller));
+        for (verb, input, samples) in
+            [("call", Input::Call, &forms.calls), ("query", Input::Query, &forms.queries)]
+        {
+            for sample in samples {
+                let (sample, secrets) = declared.shown(input, sample);
+                let command = format!(
+                    "conclave {verb} {name} '{sample}'{}",
+                    self.partners.wrap_options(&secrets)
+                );
+                say(&format!("try: {} --home {home}", printable(&command)))?;
+            }
+        }
+        if declared.has_secrets() && !self.partners.have_seals() {
+            say("secret fields need seals, which --organizations NAME,NAME,… makes for you")?;
+        }
+        Ok(())
     }
 
     /// The text of the first of these files that exists, or else an empty setup or the module's sample.

@@ -1,11 +1,15 @@
 //! `conclave application dev`: a throwaway cluster that always runs the project as it was last saved.
 
+mod clock;
 mod deployer;
 mod feed;
+mod partners;
 mod source;
 
 use clap::Args;
-use conclave_config::{ExitCode, shell_word};
+use conclave_client_lib::client::Client;
+use conclave_config::home::client_config::ClientHome;
+use conclave_config::{ExitCode, dev_clock, shell_word};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::time::Instant;
@@ -18,22 +22,26 @@ use crate::cli::gateway::parse_origin;
 use crate::cli::output::{Failure, note, print};
 use crate::cli::view::Page;
 use deployer::Deployer;
+use partners::Partners;
 use source::Source;
 
-const ORGANIZATIONS: [&str; 4] = ["acme", "globex", "initech", "umbrella"];
+/// PBFT needs so many. With fewer organizations, some have two.
+const REPLICAS_MIN: usize = 4;
 
 /// Arguments of `application dev`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 The first deployment gets the project's dev/setup.json as its setup, and each later one dev/upgrade.json, if that exists. The rows \
-stay until you end this command.")]
+stay until you end this command. Type a duration such as +31d to move the cluster's clock ahead.")]
 pub(super) struct Dev {
     /// The project, in Rust or AssemblyScript
     #[arg(default_value = ".", value_name = "DIR")]
     directory: PathBuf,
-    /// The port of the console; the gateways take the next four. With 0, all take free ones
+    /// The port of the console; the gateways take the next ones. With 0, all take free ones
     #[arg(long, default_value_t = 8400, value_parser = clap::value_parser!(u16).range(..=65531))]
     port: u16,
+    #[command(flatten)]
+    partners: Partners,
     /// Upgrades without trying the module on the stored rows first
     #[arg(long)]
     force: bool,
@@ -45,40 +53,47 @@ pub(super) struct Dev {
 impl Dev {
     /// Runs until it is dropped, which ends its processes and removes its files.
     pub(super) async fn run(self) -> Result<ExitCode, Failure> {
+        self.partners.check()?;
         let failed = |error| Failure::new(ExitCode::Io, format!("cannot start: {error}"));
         let mut hangup = signal(SignalKind::hangup()).map_err(failed)?;
         let scratch = tempfile::Builder::new().prefix("conclave-dev-").tempdir().map_err(failed)?;
         let source = Source::open(&self.directory, scratch.path())?;
         let addresses = self.addresses()?;
         let console = Page::bind(addresses[0]).await?;
-        let count = ORGANIZATIONS.len();
+        let names = self.partners.names();
         let shape = Shape {
-            name: "dev",
-            replicas: count,
-            clients: count,
-            organizations: &ORGANIZATIONS,
+            name: dev_clock::CLUSTER_NAME,
+            replicas: names.len().max(REPLICAS_MIN),
+            clients: names.len(),
+            organizations: &names,
             receipts: true,
             ..Shape::default()
         };
         let mut cluster = Cluster::start(&node_binary()?, scratch.path(), &shape)?;
         cluster.all_caught_up("the cluster to start").await?;
         cluster.until_owners_can_deploy().await?;
-        let gateways = addresses[1..]
-            .iter()
-            .enumerate()
-            .map(|(id, address)| start_gateway(&cluster, id, *address, &self.allow_origin));
+        let owners = cluster.nodes.iter().map(|it| {
+            Ok(Client::connect_without_receipts(ClientHome::load(it.home.join("owner"))?)?)
+        });
+        let owners = owners.collect::<Result<Vec<_>, Failure>>()?;
+        let seals = self.partners.seal(&cluster, &owners).await?;
+        let gateways = addresses[1..].iter().enumerate().map(|(id, address)| {
+            start_gateway(&cluster, (id, names[id]), *address, &self.allow_origin)
+        });
         let _gateways = gateways.collect::<Result<Vec<_>, _>>()?;
-        let (owners, genesis) = (cluster.genesis.with_file_name("nodeN/owner"), &cluster.genesis);
+        seals.iter().try_for_each(|it| say(&format!("seals     {it}")))?;
+        let (homes, genesis) = (cluster.genesis.with_file_name("nodeN/owner"), &cluster.genesis);
         say(&format!(
-            "owners    {}\ngenesis   {}\nconsole   {}",
-            owners.display(),
+            "owners    {}\ngenesis   {}\nconsole   {}\nclock     type +31d to move it ahead",
+            homes.display(),
             genesis.display(),
             console.url()
         ))?;
-        let deployer = Deployer::new(&cluster, &self.directory, self.force)?;
+        let deployer = Deployer::new(&cluster, owners, &self);
         tokio::select! {
             ended = upgrade_on_changes(source, deployer) => ended?,
             ended = feed::show_calls(&cluster) => ended?,
+            ended = clock::jump_on_request(&cluster) => ended?,
             ended = console.serve(cluster.clients[0].clone(), None) => ended?,
             _ = hangup.recv() => {}
         }
@@ -88,7 +103,7 @@ impl Dev {
     /// Free addresses for the console and the gateways.
     fn addresses(&self) -> Result<Vec<SocketAddr>, Failure> {
         let bind = |offset| {
-            let port = if self.port == 0 { 0 } else { self.port + offset };
+            let port = if self.port == 0 { 0 } else { self.port.saturating_add(offset) };
             let bound = TcpListener::bind((Ipv4Addr::LOCALHOST, port))
                 .and_then(|it| Ok((it.local_addr()?, it)));
             bound.map_err(|error| {
@@ -98,14 +113,15 @@ impl Dev {
                 )
             })
         };
-        let bound = (0..=ORGANIZATIONS.len() as u16).map(bind).collect::<Result<Vec<_>, _>>()?;
+        let bound =
+            (0..=self.partners.names().len() as u16).map(bind).collect::<Result<Vec<_>, _>>()?;
         Ok(bound.into_iter().map(|(address, _)| address).collect())
     }
 }
 
 fn start_gateway(
     cluster: &Cluster,
-    id: usize,
+    (id, organization): (usize, &str),
     address: SocketAddr,
     origins: &[String],
 ) -> Result<Process, Failure> {
@@ -124,8 +140,7 @@ fn start_gateway(
         .args(origins.iter().flat_map(|it| ["--allow-origin", it]));
     log_to(&mut command, &home.with_extension("log"))?;
     say(&format!(
-        "{:9} http://{address}/conclave/v1   conclave --home {}",
-        ORGANIZATIONS[id],
+        "{organization:9} http://{address}/conclave/v1   conclave --home {}",
         shell_word(&home)
     ))?;
     Process::start(&mut command)
