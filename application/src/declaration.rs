@@ -62,6 +62,12 @@ impl Place {
         self.has_scalar
     }
 
+    /// Whether a sample has an envelope here.
+    #[must_use]
+    pub fn has_envelope(&self) -> bool {
+        self.has_envelope
+    }
+
     /// The names of the fields of each object that a sample has here.
     #[must_use]
     pub fn objects(&self) -> &[Vec<String>] {

@@ -5,36 +5,66 @@ use serde::de::value::{Error, MapDeserializer, SeqDeserializer};
 use serde::de::{
     DeserializeSeed, Deserializer, EnumAccess, Error as _, IntoDeserializer, VariantAccess, Visitor,
 };
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
 use std::iter::repeat_n;
 
 /// From this depth on, lists and options are empty. At twice this depth, sampling a recursive type fails.
 const DEPTH: usize = 6;
 
-/// A value as JSON for each variant of the type's first enum. Further enums have their first variant.
+/// The most values that are made up for one type. The variants of a recursive enum have no end.
+const ATTEMPTS_MAX: usize = 1000;
+
+/// A value as JSON for each variant of the type's first enum. Further enums have their first variant, and each other variant of theirs
+/// gets a sample if it has an envelope.
 pub(crate) fn samples<T: Json>() -> Vec<String> {
-    let mut found = Vec::new();
-    for variant in 0.. {
-        let variants = Cell::new(None);
-        let value = T::deserialize(Sample { depth: 0, variant, variants: &variants });
-        let json = value.ok().and_then(|value| serde_json::to_string(&value).ok());
+    let (mut found, mut plans) = (Vec::new(), VecDeque::from([Vec::new()]));
+    for _ in 0..ATTEMPTS_MAX {
+        let Some(choices) = plans.pop_front() else { break };
+        let attempt = Attempt { choices, ..Attempt::default() };
+        let value = T::deserialize(Sample {
+            depth: 0,
+            is_new: attempt.choices.is_empty(),
+            attempt: &attempt,
+        });
+        let is_wanted = attempt.has_envelope.get() || matches!(attempt.choices[..], [] | [(0, _)]);
+        let json =
+            value.ok().filter(|_| is_wanted).and_then(|value| serde_json::to_string(&value).ok());
         found.extend(json.filter(|json| !found.contains(json)));
-        if variants.get().is_none_or(|count| variant + 1 >= count) {
-            break;
-        }
+        plans.extend(
+            attempt.others.take().into_iter().map(|it| [&attempt.choices[..], &[it]].concat()),
+        );
     }
     found
+}
+
+/// The number of an enum in the order in which they are met, and one of its variants.
+type Choice = (usize, usize);
+
+/// The making of one value.
+#[derive(Default)]
+struct Attempt {
+    /// Each lies within the one before. All other enums have their first variant.
+    choices: Vec<Choice>,
+    enums: Cell<usize>,
+    /// The choices that are left within the last one.
+    others: RefCell<Vec<Choice>>,
+    /// Whether an envelope lies within the last choice.
+    has_envelope: Cell<bool>,
 }
 
 #[derive(Clone, Copy)]
 struct Sample<'a> {
     depth: usize,
-    variant: usize,
-    /// The number of variants of the first enum, once that was met.
-    variants: &'a Cell<Option<usize>>,
+    /// Whether it lies within the attempt's last choice, where no earlier attempt has been.
+    is_new: bool,
+    attempt: &'a Attempt,
 }
 
-impl Sample<'_> {
+/// An enum, with the number of its chosen variant.
+struct Variant<'a>(usize, Sample<'a>);
+
+impl<'a> Sample<'a> {
     fn inner(self) -> Result<Self, Error> {
         let inner = Self { depth: self.depth + 1, ..self };
         if inner.depth < 2 * DEPTH {
@@ -42,6 +72,18 @@ impl Sample<'_> {
         } else {
             Err(Error::custom("the type is recursive"))
         }
+    }
+
+    fn variant(self, count: usize) -> Result<Variant<'a>, Error> {
+        let Attempt { choices, enums, others, .. } = self.attempt;
+        let number = enums.replace(enums.get() + 1);
+        if self.is_new {
+            others.borrow_mut().extend((1..count).map(|variant| (number, variant)));
+        }
+        let variant =
+            choices.iter().find(|(it, _)| *it == number).map_or(0, |(_, variant)| *variant);
+        let is_new = self.is_new || choices.last() == Some(&(number, variant));
+        Ok(Variant(variant, Self { is_new, ..self.inner()? }))
     }
 
     fn items(self) -> usize {
@@ -70,12 +112,12 @@ impl<'de> Deserializer<'de> for Sample<'_> {
         deserialize_seq() | deserialize_bytes() | deserialize_byte_buf() => self.deserialize_tuple(self.items(), visitor),
         deserialize_tuple(length: usize) | deserialize_tuple_struct(_: &str, length: usize) =>
             visitor.visit_seq(SeqDeserializer::new(repeat_n(self.inner()?, length))),
-        deserialize_struct(_: &str, fields: &[&str]) => self.deserialize_tuple(fields.len(), visitor),
-        deserialize_map() => visitor.visit_map(MapDeserializer::new(repeat_n((self.inner()?, self.inner()?), self.items()))),
-        deserialize_enum(_: &str, names: &[&str]) => {
-            let first = self.variants.replace(self.variants.get().or(Some(names.len())));
-            visitor.visit_enum(Self { variant: first.map_or(self.variant, |_| 0), ..self.inner()? })
+        deserialize_struct(name: &str, fields: &[&str]) => {
+            self.attempt.has_envelope.set(self.attempt.has_envelope.get() || self.is_new && name == "Envelope");
+            self.deserialize_tuple(fields.len(), visitor)
         },
+        deserialize_map() => visitor.visit_map(MapDeserializer::new(repeat_n((self.inner()?, self.inner()?), self.items()))),
+        deserialize_enum(_: &str, names: &[&str]) => visitor.visit_enum(self.variant(names.len())?),
     }
 
     serde::forward_to_deserialize_any! { i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 identifier ignored_any }
@@ -89,12 +131,15 @@ impl IntoDeserializer<'_> for Sample<'_> {
     }
 }
 
-impl<'de> EnumAccess<'de> for Sample<'_> {
+impl<'de, 'a> EnumAccess<'de> for Variant<'a> {
     type Error = Error;
-    type Variant = Self;
+    type Variant = Sample<'a>;
 
-    fn variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<(S::Value, Self), Error> {
-        seed.deserialize(self.variant.into_deserializer()).map(|variant| (variant, self))
+    fn variant_seed<S: DeserializeSeed<'de>>(
+        self,
+        seed: S,
+    ) -> Result<(S::Value, Sample<'a>), Error> {
+        seed.deserialize(self.0.into_deserializer()).map(|variant| (variant, self.1))
     }
 }
 
@@ -112,5 +157,42 @@ impl<'de> VariantAccess<'de> for Sample<'_> {
     give! { self, visitor;
         tuple_variant(length: usize) => self.deserialize_tuple(length, visitor),
         struct_variant(fields: &[&str]) => self.deserialize_tuple(fields.len(), visitor),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Envelope;
+    use serde::{Deserialize, Serialize};
+
+    #[derive(Serialize, Deserialize)]
+    enum Call {
+        Offer(Terms, Terms, Envelope),
+        Amend(Terms),
+    }
+
+    #[derive(Serialize, Deserialize)]
+    enum Terms {
+        Free,
+        Open(u64),
+        Fixed(Fee),
+    }
+
+    #[derive(Serialize, Deserialize)]
+    enum Fee {
+        Public(u64),
+        Secret(Envelope),
+    }
+
+    #[test]
+    fn each_envelope_in_a_later_variant_of_an_inner_enum_has_one_sample() {
+        let envelope = &samples::<Envelope>()[0];
+        let secret = format!(r#"{{"Fixed":{{"Secret":{envelope}}}}}"#);
+        let found = samples::<Call>().join(" ").replace(&secret, "S").replace(envelope, "E");
+        assert_eq!(
+            found,
+            r#"{"Offer":["Free","Free",E]} {"Amend":"Free"} {"Offer":[S,"Free",E]} {"Offer":["Free",S,E]} {"Amend":S}"#
+        );
     }
 }

@@ -33,9 +33,12 @@ fn warnings<A: Application>(input: Input, json: &str) -> Vec<String> {
     let warning = |(pointer, place): (String, Option<&Place>)| {
         let Some(field) = place.filter(|it| it.is_secret()).and_then(Place::secret) else {
             let path = pointer.trim_start_matches('/').replace('/', ".");
-            return Some(format!(
-                "clients would send a plain value at {path}, because the samples do not declare it secret; add one to `SAMPLES`"
-            ));
+            let why = if place.is_some_and(Place::has_envelope) {
+                "another sample has a public field there; give one of the two another name"
+            } else {
+                "no sample shows an envelope there; add one to `SAMPLES`"
+            };
+            return Some(format!("clients would send a plain value at {path}, because {why}"));
         };
         let mistyped = with_mistyped_name(&value, &pointer)?;
         explain::<A>(input, &mistyped.to_string()).is_none().then(|| {
