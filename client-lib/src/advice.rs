@@ -96,7 +96,10 @@ impl Client {
         } else {
             None
         };
+        // No sample has declared this field, and its caller should know what has become of the value.
+        let is_published = words.as_ref().is_some_and(|it| it.contains("expected struct Envelope"));
         reason_with(failure, words.as_deref())
+            + if is_published { "; the replicas have seen this plain value" } else { "" }
     }
 
     /// The advice of a quorum, or else of f+1 replicas, since their programs may differ.

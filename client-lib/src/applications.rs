@@ -168,7 +168,7 @@ impl Client {
         }
     }
 
-    async fn send(
+    pub(crate) async fn send(
         &self,
         request: Request<'_>,
         called: Instant,

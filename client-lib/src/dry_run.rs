@@ -39,9 +39,7 @@ impl Client {
             Err(ApplicationError::Client(error)) => return Err(error),
             Err(ApplicationError::Refused(refused)) => {
                 let mut result = DryRun::from(refused.reply.clone());
-                if refused.reply.is_of_application() {
-                    result.remark = refused.withheld().unwrap_or_default().to_owned();
-                }
+                result.remark = refused.withheld().unwrap_or_default().to_owned();
                 return Ok(result);
             }
             Err(error @ ApplicationError::NotSwitched) => {

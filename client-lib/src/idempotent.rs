@@ -75,32 +75,27 @@ impl Client {
         check_idempotency_key(key)?;
         let (called, keyed) = (std::time::Instant::now(), &format!("{application}#{key}"));
         let json = &self.wrap_fields(json, called).await?;
-        let result = self
-            .invoke_wrapped(Request { kind: Kind::Call, application: keyed, json }, called)
-            .await;
+        let request = Request { kind: Kind::Call, application: keyed, json };
+        let result = match self.invoke_wrapped(request, called).await {
+            Err(ApplicationError::Refused(it))
+                if it.withheld().is_some() && it.reply != Failure::Unknown =>
+            {
+                Box::pin(self.settle_withheld(it, request, (application, key), called)).await
+            }
+            result => result,
+        };
         let Err(ApplicationError::Refused(refused)) = &result else { return result };
         if let Failure::Repeated(first) = refused.reply
+            && refused.position().is_some()
             && let Some(call) = self.earlier_call(first).await
         {
             return Replied::repeated(&call.answer, first);
         }
         if let Failure::KeyReused(first) = refused.reply
             && self.wraps()
+            && refused.position().is_some()
         {
             return Box::pin(self.repeat_if_same(first, json)).await;
-        }
-        // The cluster has not seen this attempt, and so could not say that an earlier one has run.
-        if let Some(words) = refused.withheld().filter(|_| refused.reply != Failure::Unknown) {
-            match Box::pin(self.position_of_call(application, key)).await {
-                Ok(Some(first)) => return Box::pin(self.repeat_if_same(first, json)).await,
-                Ok(None) => {}
-                // Only the application's own refusal would be taken for the result of all attempts.
-                Err(_) if !refused.reply.is_of_application() => {}
-                Err(ClientError::Invalid(_)) => {
-                    return Err(ClientError::Invalid(words.to_owned()).into());
-                }
-                Err(error) => return Err(error.into()),
-            }
         }
         if refused.reply == Failure::Unknown && self.cluster_version() < ClusterVersion::THIRD {
             let why = "idempotency keys need cluster version 3; the call has not run";
@@ -134,6 +129,37 @@ impl Client {
         };
         let call = self.earlier_call(first).await.ok_or_else(|| result_is_gone(first))?;
         Replied::repeated(&call.answer, first).map(Some)
+    }
+
+    /// The result of an attempt that the client has withheld. The cluster has not seen it, and so has not said whether an earlier
+    /// attempt has run.
+    async fn settle_withheld(
+        &self,
+        withheld: Replied<Failure>,
+        request: Request<'_>,
+        (application, key): (&str, &str),
+        called: std::time::Instant,
+    ) -> Result<Replied<String>, ApplicationError> {
+        let words = withheld.withheld().unwrap_or_default();
+        match self.position_of_call(application, key).await {
+            Ok(None) => Err(ApplicationError::Refused(withheld)),
+            Ok(Some(first)) => match self.repeat_if_same(first, request.json).await {
+                Err(ApplicationError::Refused(it)) if it.reply == Failure::KeyReused(first) => {
+                    let words = format!(
+                        "a call with this idempotency key has run in block {}; this time {words}",
+                        first.height
+                    );
+                    Err(ApplicationError::withheld(it.reply, words))
+                }
+                result => result,
+            },
+            // These replicas cannot look up a key, and nothing speaks against this input but that the application is suspended.
+            Err(ClientError::Invalid(_)) if !self.knows_samples(application) => {
+                self.send(request, called).await
+            }
+            Err(ClientError::Invalid(_)) => Err(ClientError::Invalid(words.to_owned()).into()),
+            Err(error) => Err(error.into()),
+        }
     }
 
     /// The result of an earlier call, if its input differs from this one only in the ciphertexts of equal values.

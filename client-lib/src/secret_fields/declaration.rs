@@ -54,8 +54,15 @@ impl Declaration {
     pub fn shown(&self, input: Input, sample: &str) -> (String, BTreeSet<&str>) {
         let secrets = Inspection::of(self, input, sample).exposed;
         let fields = secrets.iter().filter_map(|it| it.secret).collect();
-        let placeholders = secrets.iter().filter(|it| it.secret.is_some());
+        let placeholders = secrets.iter();
         (splice(sample, placeholders.map(|it| (it.value, "\"secret\"".into())).collect()), fields)
+    }
+
+    /// The path of an envelope in this input whose plain value the client would not withhold.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn undeclared_in(&self, input: Input, json: &str) -> Option<String> {
+        Inspection::of(self, input, json).undeclared
     }
 
     pub(super) fn root(&self, input: Input) -> Option<&Place> {
@@ -66,16 +73,12 @@ impl Declaration {
         }
     }
 
-    /// The places that lead to a secret field, by the names of each object that is sampled there.
-    pub(super) fn carriers(&self) -> BTreeMap<BTreeSet<&str>, &Place> {
-        let mut carriers = BTreeMap::new();
-        for place in [&self.calls, &self.queries].into_iter().flat_map(Place::all) {
-            for names in place.objects() {
-                if names.iter().any(|name| place.fields()[name].secret().is_some()) {
-                    carriers.insert(names.iter().map(String::as_str).collect(), place);
-                }
-            }
-        }
-        carriers
+    /// The fields that are secret or lead to a secret, by their names. Of two with one name, a secret one is preferred.
+    pub(super) fn by_name(&self) -> BTreeMap<&str, &Place> {
+        let places = [&self.calls, &self.queries].into_iter().flat_map(Place::all);
+        let named = places.filter(|it| it.entry().is_none()).flat_map(Place::fields);
+        let mut fields = Vec::from_iter(named.filter(|(_, it)| it.secret().is_some()));
+        fields.sort_by_key(|(_, it)| it.is_secret());
+        fields.into_iter().map(|(name, it)| (name.as_str(), it)).collect()
     }
 }

@@ -32,8 +32,7 @@ impl Client {
     /// # Errors
     /// As [`Self::transact`].
     pub async fn declaration(&self, application: &str) -> Result<Declaration, ClientError> {
-        let consistency = self.consistency_of_inquiries();
-        Ok(match self.fetch_samples(application, consistency, Instant::now()).await? {
+        Ok(match self.fetch_samples(application, self.consistency(), Instant::now()).await? {
             Found::Running(it) | Found::Suspended(Some(it)) => {
                 Declaration::of_samples(&it.file.calls, &it.file.queries)
             }
@@ -72,8 +71,20 @@ impl Client {
             // It may have been deployed or resumed between the two reads.
             read = self.read_forms(application, consistency, called).await?;
         }
-        let (Forms { calls, queries, .. }, is_of_quorum) = (read.0.unwrap_or_default(), read.1);
-        Ok(Found::Running(remember(calls, queries, is_of_quorum)))
+        let (forms, is_of_quorum) = (read.0.unwrap_or_default(), read.1);
+        let drops = |known: Arc<Samples>| {
+            !known.declaration.dropped_by(&Declaration::of(&forms)).is_empty()
+        };
+        // Otherwise a home that only makes stale reads would keep the samples of an earlier version for ever.
+        if is_stale && !self.observes() && memory.get(application).is_some_and(drops) {
+            let brief = self.clone().with_timeout(self.timeout() / 2);
+            if let Ok(found) =
+                Box::pin(brief.fetch_samples(application, Consistency::Linearizable, called)).await
+            {
+                return Ok(found);
+            }
+        }
+        Ok(Found::Running(remember(forms.calls, forms.queries, is_of_quorum)))
     }
 
     /// Fetches newer samples without delaying the caller, unless that is under way.

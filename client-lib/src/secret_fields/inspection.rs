@@ -4,8 +4,9 @@ use conclave_application::Input;
 use conclave_application::declaration::{Place, are_envelope_fields};
 use conclave_consensus::clients::json_fields::of_object;
 use conclave_consensus::clients::sealing::inputs::Wrapped;
+use serde_json::json;
 use serde_json::value::RawValue;
-use std::cell::OnceCell;
+use std::cell::{LazyCell, OnceCell};
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::declaration::Declaration;
@@ -19,6 +20,9 @@ const SEALED_DIGITS_MIN: usize = 144;
 const STEPS_SHOWN_MAX: usize = 8;
 const STEP_CHARACTERS_MAX: usize = 40;
 
+/// Below so many levels, the arrays and objects of a dummy are empty.
+const DUMMY_DEPTH_MAX: usize = 4;
+
 type Fields<'a> = [(String, &'a RawValue)];
 
 /// The findings in one input.
@@ -30,6 +34,8 @@ pub(super) struct Inspection<'d, 'a> {
     pub(super) exposed: Vec<Finding<'d, 'a>>,
     /// The values that are secrets if the input is malformed. Only the application's parser can tell.
     pub(super) suspects: Vec<Finding<'d, 'a>>,
+    /// The path of the first envelope that is not in a secret field.
+    pub(super) undeclared: Option<String>,
     /// Whether the samples fail to account for some part of the input.
     pub(super) has_unknown: bool,
 }
@@ -38,7 +44,7 @@ pub(super) struct Inspection<'d, 'a> {
 #[derive(Debug)]
 pub(super) struct Finding<'d, 'a> {
     pub(super) value: &'a RawValue,
-    /// Its path in the input, for people.
+    /// Its path in the input, for people. Only the first finding of each kind has one.
     pub(super) path: String,
     /// The declared field for which it stands; `None` for an envelope that is not declared.
     pub(super) secret: Option<&'d str>,
@@ -55,12 +61,8 @@ struct Match<'d> {
 struct Walk<'d, 'a> {
     declaration: &'d Declaration,
     /// Only an input with unknown parts needs them.
-    carriers: OnceCell<BTreeMap<BTreeSet<&'d str>, &'d Place>>,
+    namesakes: OnceCell<BTreeMap<&'d str, &'d Place>>,
     path: Vec<String>,
-    /// The names of the secret fields that belong into the input's objects, with their declared paths.
-    expected: BTreeMap<&'d str, &'d str>,
-    /// The plain values of unknown fields, which are suspect if they have such a name.
-    strays: Vec<(String, Finding<'d, 'a>)>,
     found: Inspection<'d, 'a>,
 }
 
@@ -71,18 +73,12 @@ impl<'d, 'a> Inspection<'d, 'a> {
         };
         let mut walk = Walk {
             declaration,
-            carriers: OnceCell::new(),
+            namesakes: OnceCell::new(),
             path: Vec::new(),
-            expected: BTreeMap::new(),
-            strays: Vec::new(),
             found: Self::default(),
         };
         walk.visit(value, declaration.root(input).map(|place| Match { place, is_sure: true }));
-        let Walk { expected, strays, mut found, .. } = walk;
-        found.suspects.extend(strays.into_iter().filter_map(|(name, stray)| {
-            Some(Finding { secret: Some(expected.get(name.as_str())?), ..stray })
-        }));
-        found
+        walk.found
     }
 
     /// Whether the input may be sent without further questions.
@@ -90,16 +86,12 @@ impl<'d, 'a> Inspection<'d, 'a> {
         !self.is_broken && self.exposed.is_empty() && self.suspects.is_empty()
     }
 
-    /// The input with a dummy of the same JSON type in place of each suspect value.
+    /// The input with a dummy in place of each suspect value.
     pub(super) fn with_dummies(&self, json: &str) -> String {
-        let dummy = |value: &RawValue| match value.get().as_bytes()[0] {
-            b'{' => "{}",
-            b'[' => "[]",
-            b'"' => "\"text\"",
-            b't' | b'f' => "true",
-            _ => "1",
-        };
-        splice(json, self.suspects.iter().map(|it| (it.value, dummy(it.value).into())).collect())
+        splice(
+            json,
+            self.suspects.iter().map(|it| (it.value, dummy(it.value, DUMMY_DEPTH_MAX))).collect(),
+        )
     }
 }
 
@@ -120,20 +112,21 @@ impl<'d> Match<'d> {
 
 impl<'d, 'a> Walk<'d, 'a> {
     fn visit(&mut self, value: &'a RawValue, at: Option<Match<'d>>) {
+        // If only some samples have an envelope here, they do not say whether this input needs one.
+        let is_mixed = at.is_some_and(|it| it.place.has_envelope() && !it.place.is_secret());
+        self.found.has_unknown |= is_mixed && is_plain(value);
         match (value.get().as_bytes()[0], at) {
             (b'n', _) => {}
             (_, Some(Match { place, is_sure })) if place.is_secret() => {
                 if !is_envelope(value) {
-                    let finding = self.finding(value, place.secret());
-                    if is_sure { &mut self.found.exposed } else { &mut self.found.suspects }
-                        .push(finding);
+                    self.note(value, place.secret(), is_sure);
                 }
             }
             _ if self.path.len() == DEPTH_MAX => self.found.has_unknown = true,
             (b'{', _) => self.visit_object(value, at),
             (b'[', _) => self.visit_array(value, at),
             (_, Some(Match { place, .. })) => self.visit_scalar(value, place),
-            (_, None) => {}
+            (_, None) => self.visit_unknown_scalar(value),
         }
     }
 
@@ -144,6 +137,19 @@ impl<'d, 'a> Walk<'d, 'a> {
         let may_be_enum = place.has_scalar() || place.objects().iter().any(|it| it.len() == 1);
         if !(is_name && may_be_enum) {
             self.suspect(value, place.secret());
+        }
+    }
+
+    /// A string may be a whole input, encoded once more.
+    fn visit_unknown_scalar(&mut self, value: &'a RawValue) {
+        if value.get().starts_with("\"{") {
+            let is_inside = |name: &str| value.get().contains(&format!("\\\"{name}\\\""));
+            let secret = self
+                .namesakes()
+                .iter()
+                .find(|(name, _)| is_inside(name))
+                .and_then(|(_, it)| it.secret());
+            self.suspect(value, secret);
         }
     }
 
@@ -189,78 +195,70 @@ impl<'d, 'a> Walk<'d, 'a> {
         };
         if are_envelope_fields(fields.iter().map(|(name, _)| name.as_str())) {
             if !is_envelope(value) {
-                self.found.exposed.push(self.finding(value, None));
+                self.note(value, None, true);
             }
+            self.found.undeclared.get_or_insert_with(|| shown_path(&self.path));
             return;
         }
-        for (name, field) in at.iter().flat_map(|it| it.place.fields()) {
-            let values = [Some(field), field.item(0), field.entry()].into_iter().flatten();
-            self.expected.extend(
-                values
-                    .filter(|it| it.is_secret())
-                    .find_map(|it| Some((name.as_str(), it.secret()?))),
-            );
-        }
-        let guesses = OnceCell::new();
+        let lacking = LazyCell::new(|| lacking(at?.place, &fields));
         for (name, field) in &fields {
             self.path.push(name.clone());
-            match at.and_then(|it| it.field(name)) {
-                known @ Some(_) => self.visit(field, known),
-                None => {
-                    let place = at.map(|it| it.place);
-                    let (carrier, lacking) = *guesses.get_or_init(|| {
-                        (self.carrier(&fields), place.and_then(|it| lacking(it, &fields)))
-                    });
-                    let guess = carrier
-                        .and_then(|it| it.fields().get(name))
-                        .or_else(|| similar(place?, name));
-                    self.visit_unknown((name, field), guess, lacking);
-                }
+            let known = at.and_then(|it| it.field(name));
+            self.found.has_unknown |= known.is_none();
+            let guess = || {
+                at.and_then(|it| similar(it.place, name))
+                    .or_else(|| self.namesakes().get(name.as_str()).copied())
+            };
+            match known.or_else(|| guess().map(Match::guess)) {
+                None if lacking.is_some() && is_plain(field) => _ = self.suspect(field, *lacking),
+                below => self.visit(field, below),
             }
             self.path.pop();
         }
     }
 
-    /// Visits a field that no sample has here. `lacking` is a secret field that its object should have had.
-    fn visit_unknown(
-        &mut self,
-        (name, value): (&str, &'a RawValue),
-        guess: Option<&'d Place>,
-        lacking: Option<&'d str>,
-    ) {
-        self.found.has_unknown = true;
-        if guess.and_then(Place::secret).is_some() {
-            return self.visit(value, guess.map(Match::guess));
-        }
-        if is_plain(value) {
-            if self.suspect(value, lacking) {
-                return;
-            }
-            self.strays.push((name.to_owned(), self.finding(value, None)));
-        }
-        self.visit(value, None);
-    }
-
-    /// The sampled object with exactly the same names, if it leads to a secret.
-    fn carrier(&self, fields: &Fields<'_>) -> Option<&'d Place> {
-        let names = BTreeSet::from_iter(fields.iter().map(|(name, _)| name.as_str()));
-        let mut carriers = self.carriers.get_or_init(|| self.declaration.carriers()).iter();
-        carriers.find(|(sampled, _)| sampled.iter().eq(&names)).map(|(_, place)| *place)
+    fn namesakes(&self) -> &BTreeMap<&'d str, &'d Place> {
+        self.namesakes.get_or_init(|| self.declaration.by_name())
     }
 
     /// Suspects a value of being this secret, if there is one. Returns whether it did.
     fn suspect(&mut self, value: &'a RawValue, secret: Option<&'d str>) -> bool {
         if secret.is_some() {
-            self.found.suspects.push(self.finding(value, secret));
+            self.note(value, secret, false);
         }
         secret.is_some()
     }
 
-    fn finding(&self, value: &'a RawValue, secret: Option<&'d str>) -> Finding<'d, 'a> {
-        let steps = &self.path[self.path.len().saturating_sub(STEPS_SHOWN_MAX)..];
-        let steps = Vec::from_iter(steps.iter().map(|it| printable_start(it, STEP_CHARACTERS_MAX)));
-        let path = if steps.is_empty() { "the input".to_owned() } else { steps.join(".") };
-        Finding { value, path, secret }
+    fn note(&mut self, value: &'a RawValue, secret: Option<&'d str>, is_sure: bool) {
+        let findings = if is_sure { &mut self.found.exposed } else { &mut self.found.suspects };
+        let path = if findings.is_empty() { shown_path(&self.path) } else { String::new() };
+        findings.push(Finding { value, path, secret });
+    }
+}
+
+fn shown_path(path: &[String]) -> String {
+    let steps = path[path.len().saturating_sub(STEPS_SHOWN_MAX)..].iter();
+    let steps = Vec::from_iter(steps.map(|it| printable_start(it, STEP_CHARACTERS_MAX)));
+    if steps.is_empty() { "the input".to_owned() } else { steps.join(".") }
+}
+
+/// A value with the same names and JSON types as this one, so that a parser is likely to treat both alike.
+fn dummy(value: &RawValue, levels: usize) -> String {
+    match value.get().as_bytes()[0] {
+        b'{' => {
+            let fields = of_object(value).unwrap_or_default().into_iter().filter(|_| levels > 0);
+            let fields =
+                fields.map(|(name, it)| format!("{}:{}", json!(name), dummy(it, levels - 1)));
+            format!("{{{}}}", Vec::from_iter(fields).join(","))
+        }
+        b'[' => {
+            let items = items_of(value).into_iter().filter(|_| levels > 0);
+            format!("[{}]", Vec::from_iter(items.map(|it| dummy(it, levels - 1))).join(","))
+        }
+        b'"' => "\"text\"".to_owned(),
+        b'n' => "null".to_owned(),
+        b't' | b'f' => "true".to_owned(),
+        _ => "1".to_owned(),
     }
 }
 

@@ -17,6 +17,9 @@ use crate::shared_home::SharedHome;
 /// Samples are refreshed from this age on.
 const AGE_MAX_MS: u64 = 60_000;
 
+/// From this age on, they may be those from before an upgrade that has added a secret field.
+const RECENT_MS: u64 = 2_000;
+
 /// The samples of one application, as they were last read.
 #[derive(Debug)]
 pub(super) struct Samples {
@@ -42,10 +45,19 @@ impl Samples {
         Arc::new(Self { declaration, is_refreshing: AtomicBool::new(false), file })
     }
 
-    /// Whether a caller with this consistency should get newer ones. A time in the future tells nothing about their age.
+    /// Whether a caller with this consistency should get newer ones.
     pub(super) fn is_old(&self, consistency: Consistency) -> bool {
-        now().0.checked_sub(self.file.read_at.0).is_none_or(|age| age >= AGE_MAX_MS)
-            || (self.file.is_stale && consistency != Consistency::Stale)
+        self.age_ms() >= AGE_MAX_MS || (self.file.is_stale && consistency != Consistency::Stale)
+    }
+
+    /// Whether an input that they do not account for has to wait for newer ones. An application that has secrets is likely to get more.
+    pub(super) fn may_lack_fields(&self, consistency: Consistency) -> bool {
+        self.is_old(consistency) || (self.declaration.has_secrets() && self.age_ms() >= RECENT_MS)
+    }
+
+    /// A time in the future tells nothing about their age.
+    fn age_ms(&self) -> u64 {
+        now().0.checked_sub(self.file.read_at.0).unwrap_or(u64::MAX)
     }
 }
 

@@ -56,13 +56,19 @@ struct Gift {
     amount: Option<Envelope>,
 }
 
-/// Only its first variant has a sample.
+/// Its public variants have no samples.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Carrier {
     Private(Envelope),
-    Rail { line: std::net::Ipv4Addr, rate: u64 },
+    Rail { line: std::net::Ipv4Addr, rate: Option<(u64, Money)> },
     Collected,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Money {
+    amount: u64,
+    currency: String,
 }
 
 impl Application for Auction {
@@ -262,7 +268,7 @@ fn a_valid_call_without_a_plain_secret_is_sent_without_a_question() {
     let public = [
         json!({"ask": {"id": "7", "rate": 1}}),
         json!({"accept": ["{\"rate\":1}"]}),
-        json!({"ship": {"id": "7", "by": {"rail": {"line": "10.0.0.1", "rate": 1}}}}),
+        json!({"ship": {"id": "7", "by": {"rail": {"line": "10.0.0.1", "rate": null}}}}),
         json!({"ship": {"id": "7", "by": "collected"}}),
         json!({"tip": {"id": "7", "tip": null}}),
         json!({"gift": {"to": "acme"}}),
@@ -276,6 +282,34 @@ fn a_valid_call_without_a_plain_secret_is_sent_without_a_question() {
         let inspection = Inspection::of(&declaration, Input::Call, &call);
         assert!(inspection.is_clear(), "{call}: {inspection:?}");
     }
+}
+
+#[test]
+fn a_field_with_a_secret_name_is_sent_only_where_the_parser_takes_a_plain_value() {
+    let declaration = Declaration::of(&Forms::of::<Auction>());
+    let rate = json!([MARKER, {"amount": 5, "currency": "EUR"}]);
+    for (call, is_sent) in [
+        (json!({"ship": {"id": "7", "by": {"rail": {"line": "10.0.0.1", "rate": rate}}}}), true),
+        (json!({"rate": rate}), false),
+        (json!({"series": {"id": "7", "steps": [], "rate": rate}}), false),
+        (json!({"tender": {"id": "7", "rate": rate, "bank": "acme"}}), false),
+        (json!({"input": json!({"bid": {"id": "7", "rate": rate}}).to_string()}), false),
+    ] {
+        assert_eq!(
+            sent(&declaration, Input::Call, &call.to_string()).contains(&MARKER.to_string()),
+            is_sent,
+            "{call}"
+        );
+    }
+}
+
+#[test]
+fn samples_that_disagree_on_a_field_do_not_account_for_a_plain_value_there() {
+    let samples = [r#"{"rate":{"prefix":"","by":"","about":"","sealed":""}}"#, r#"{"rate":1}"#]
+        .map(str::to_owned);
+    let declaration = Declaration::of_samples(&samples, &[]);
+    let inspection = Inspection::of(&declaration, Input::Call, r#"{"rate":150}"#);
+    assert!(inspection.is_clear() && inspection.has_unknown);
 }
 
 #[test]

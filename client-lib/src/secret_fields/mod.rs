@@ -28,6 +28,8 @@ mod wrapping;
 
 pub use declaration::Declaration;
 pub(crate) use memory::SampleMemory;
+#[doc(hidden)]
+pub use withholding::Demand;
 pub(crate) use withholding::Policy;
 pub use wrapping::Wrap;
 #[doc(hidden)]

@@ -15,6 +15,7 @@ use super::memory::Samples;
 use super::wrapping::{Wrap, wrap_name};
 use crate::applications::ApplicationError;
 use crate::client::Client;
+use crate::dry_run::check_unopened;
 use crate::error::ClientError;
 use crate::text::printable_start;
 
@@ -27,16 +28,27 @@ pub(crate) struct Policy {
     pub(super) wrap: Option<Arc<Wrap>>,
     /// Whether the caller has said that its inputs hold no secret.
     is_public: bool,
-    /// Whether a call needs no envelope in spite of named readers, if the application declares that it has no secret.
-    trusts_declarations: bool,
+    demand: Demand,
     /// Tells the user of this program how to wrap a field.
     remedy: fn(&str) -> String,
+}
+
+/// The inputs that need an envelope if the client has named readers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(hidden)]
+pub enum Demand {
+    /// Every call, so that the same client can also query.
+    Calls,
+    /// Queries too, since the user has named the readers for this one input.
+    All,
+    /// Every call, unless the application has secret fields, and its samples show that this call has none of them.
+    UndeclaredCalls,
 }
 
 impl Default for Policy {
     fn default() -> Self {
         let remedy = |field: &str| format!("wrap {field:?} with `Client::with_wrap`");
-        Self { wrap: None, is_public: false, trusts_declarations: false, remedy }
+        Self { wrap: None, is_public: false, demand: Demand::Calls, remedy }
     }
 }
 
@@ -49,12 +61,11 @@ impl Client {
         self
     }
 
-    /// The same client, whose named readers let a call pass without an envelope if the samples account for all of its input, and the
-    /// application has secret fields elsewhere. With `false` it demands an envelope again.
+    /// The same client, which demands envelopes of these inputs.
     #[doc(hidden)]
     #[must_use]
-    pub fn trusting_declarations(mut self, trusts: bool) -> Self {
-        self.policy.trusts_declarations = trusts;
+    pub fn demanding(mut self, demand: Demand) -> Self {
+        self.policy.demand = demand;
         self
     }
 
@@ -74,10 +85,14 @@ impl Client {
         json: &str,
         called: Instant,
     ) -> Result<Option<String>, ApplicationError> {
-        let is_unwrapped = input == Input::Call
-            && self.sealed_for().is_some()
-            && envelopes_in(json.as_bytes()).is_empty();
-        self.check_input_of(if is_unwrapped { Input::Query } else { input }, json).await?;
+        check_unopened(json)?;
+        self.check_size(json.as_bytes()).await.map_err(ClientError::Refused)?;
+        let has_readers = self.sealed_for().is_some()
+            && (input == Input::Call || self.policy.demand == Demand::All);
+        let is_unwrapped = has_readers && envelopes_in(json.as_bytes()).is_empty();
+        if has_readers && !is_unwrapped {
+            self.check_input(json).await?;
+        }
         // A caller who wraps has named its secret fields, and they may all be null.
         let lacks_envelope = is_unwrapped && self.policy.wrap.is_none();
         if self.policy.is_public || input == Input::Setup {
@@ -105,7 +120,7 @@ impl Client {
             }
             let found = self.samples_or(remembered, application, consistency, called).await?;
             if lacks_envelope {
-                return Ok(self.require_public(&found, json).map(|()| None)?);
+                return Ok(self.require_public(&found, input, json).map(|()| None)?);
             }
             let (samples, failure) = match found {
                 Found::Running(samples) => (samples, Failure::Malformed),
@@ -125,21 +140,23 @@ impl Client {
             if failure == Failure::Suspended {
                 return Err(unsent(failure));
             }
-            let why = match (self.certain_reason(&inspection), &inspection.suspects[..]) {
-                (None, [suspect, ..]) => {
-                    let copy = inspection.with_dummies(json);
-                    let Some(words) =
-                        self.objection(application, input, copy, consistency, called).await?
-                    else {
-                        return Ok(Some(warning(suspect)));
-                    };
-                    self.suspicion(suspect, &words)
-                }
-                (why, _) => why.unwrap_or_default(),
-            };
-            Err(ApplicationError::withheld(failure, ClientError::withheld(why).to_string()))
+            let withheld =
+                |why| ApplicationError::withheld(failure, ClientError::withheld(why).to_string());
+            if let Some(why) = self.certain_reason(&inspection) {
+                return Err(withheld(why));
+            }
+            let (suspect, copy) = (&inspection.suspects[0], inspection.with_dummies(json));
+            match self.objection(application, input, copy, consistency, called).await? {
+                Some(words) => Err(withheld(self.suspicion(suspect, &words))),
+                None => Ok(Some(warning(suspect))),
+            }
         })
         .await
+    }
+
+    /// Whether the client has ever seen this application's samples.
+    pub(crate) fn knows_samples(&self, application: &str) -> bool {
+        self.sample_memory().get(application).is_some()
     }
 
     /// Whether remembered samples suffice to send this input without a wait.
@@ -150,15 +167,17 @@ impl Client {
         lacks_envelope: bool,
         consistency: Consistency,
     ) -> bool {
-        let (declaration, is_old) = (&samples.declaration, samples.is_old(consistency));
+        let (declaration, may_lack_fields) =
+            (&samples.declaration, samples.may_lack_fields(consistency));
         if lacks_envelope {
             return self.is_declared_public(declaration, json);
         }
-        if !declaration.has_secrets() && !is_old {
+        if !declaration.has_secrets() && !may_lack_fields {
             return true;
         }
         let inspection = Inspection::of(declaration, input, json);
-        (!declaration.has_secrets() || inspection.is_clear()) && !(is_old && inspection.has_unknown)
+        (!declaration.has_secrets() || inspection.is_clear())
+            && !(may_lack_fields && inspection.has_unknown)
     }
 
     /// Fetches the samples. If there are remembered ones, they serve when the cluster has not replied in half of the time.
@@ -181,21 +200,21 @@ impl Client {
 
     fn is_declared_public(&self, declaration: &Declaration, json: &str) -> bool {
         // An application without any secret field may just have failed to declare one.
-        self.policy.trusts_declarations && declaration.has_secrets() && {
+        self.policy.demand == Demand::UndeclaredCalls && declaration.has_secrets() && {
             let inspection = Inspection::of(declaration, Input::Call, json);
             inspection.is_clear() && !inspection.has_unknown
         }
     }
 
-    /// Decides on a call that has named readers and no envelope.
-    fn require_public(&self, found: &Found, json: &str) -> Result<(), ClientError> {
+    /// Decides on an input that has named readers and no envelope.
+    fn require_public(&self, found: &Found, input: Input, json: &str) -> Result<(), ClientError> {
         let (Found::Running(samples) | Found::Suspended(Some(samples))) = found else {
             return Err(Withheld::Unwrapped.into());
         };
         if self.is_declared_public(&samples.declaration, json) {
             return Ok(());
         }
-        let why = self.certain_reason(&Inspection::of(&samples.declaration, Input::Call, json));
+        let why = self.certain_reason(&Inspection::of(&samples.declaration, input, json));
         Err(why.map_or_else(|| Withheld::Unwrapped.into(), ClientError::withheld))
     }
 
@@ -215,13 +234,18 @@ impl Client {
         })
     }
 
-    fn suspicion(&self, Finding { path, secret, .. }: &Finding<'_, '_>, words: &str) -> String {
-        let (secret, words) =
-            (secret.unwrap_or_default(), printable_start(words, EXPLANATION_CHARACTERS_MAX));
-        let remedy = (self.policy.remedy)(wrap_name(secret));
-        let secret = printable_start(secret, EXPLANATION_CHARACTERS_MAX);
+    fn suspicion(&self, Finding { path, secret, value }: &Finding<'_, '_>, words: &str) -> String {
+        if value.get().starts_with("\"{") || value.get().starts_with("\"[") {
+            return format!(
+                "{path} is JSON inside a string, and may hold a secret; encode it only once"
+            );
+        }
+        // The place is one in the copy.
+        let words = words.rsplit_once(" at line ").map_or(words, |(words, _)| words);
+        let words = printable_start(words, EXPLANATION_CHARACTERS_MAX);
+        let remedy = (self.policy.remedy)(wrap_name(secret.unwrap_or_default()));
         format!(
-            "{path} may hold the secret {secret}, and the input is malformed ({words}); correct it, and {remedy}"
+            "{path} may hold a secret, and the application cannot read the input with a dummy there ({words}); correct it, and {remedy}"
         )
     }
 
@@ -246,7 +270,7 @@ impl Client {
         };
         // Replicas are silent both if the parser accepts and if they cannot run it. An empty input tells the two apart.
         let (words, control) = tokio::try_join!(explain(json), explain(String::new()))?;
-        Ok(words.or_else(|| control.is_none().then(|| "or the replicas cannot tell".to_owned())))
+        Ok(words.or_else(|| control.is_none().then(|| "the replicas cannot ask it".to_owned())))
     }
 }
 

@@ -2,6 +2,7 @@
 
 use conclave_consensus::clients::json_fields::of_object;
 use conclave_consensus::clients::sealing::inputs::{Wrapped, envelopes_in};
+use conclave_consensus::common::outcome::Refusal;
 use serde_json::value::RawValue;
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -27,7 +28,7 @@ pub struct Wrap {
 
 impl Wrap {
     /// Wraps every field with one of these names for the subject `about`, so that no others than `readers` and the client's own
-    /// organization can read it. The seal is that of the prefix `OWN/FIRST-READER/`.
+    /// organization can read it. The seal is that of the prefix `OWN/FIRST-READER/`, and all readers must be its recipients.
     ///
     /// A name may also be the end of a path, such as `bid.rate`. In `rates.*`, the star stands for each item or entry. Null and
     /// envelopes stay as they are.
@@ -45,7 +46,7 @@ impl Wrap {
         }
     }
 
-    /// The same, with the seal of this prefix.
+    /// The same, with the seal of this prefix. It may have fewer recipients than the readers.
     #[must_use]
     pub fn under(self, prefix: impl Into<String>) -> Self {
         Self { under: Some(prefix.into()), ..self }
@@ -97,21 +98,54 @@ impl Client {
         Box::pin(async {
             let rest = self.clone().with_timeout(self.timeout().saturating_sub(called.elapsed()));
             let prefix = wrap.prefix(&rest.wrapping_organization(called).await?)?;
-            // A wider seal has other readers, or may gain them.
-            if rest.announced_list().await?.get(&prefix).is_none() {
-                return Err(ClientError::withheld(format!(
-                    "{} is not a sealed prefix; have your owner seal it, or wrap under one that `conclave sealed list` shows",
-                    shown(&prefix, 200)
-                )));
-            }
-            let mut envelopes = Vec::new();
+            rest.check_seal(wrap, &prefix).await?;
+            let (mut envelopes, mut bytes) = (Vec::new(), 0);
             for value in values {
                 let envelope = rest.wrap(&prefix, &wrap.about, value.get()).await?;
-                envelopes.push((value, serde_json::to_string(&envelope).expect("plain fields")));
+                let envelope = serde_json::to_string(&envelope).expect("plain fields");
+                bytes += envelope.len();
+                envelopes.push((value, envelope));
+                // An envelope is hundreds of times as long as a short value.
+                let limit = self.transaction_bytes_max();
+                if bytes > limit {
+                    let what =
+                        format!("input, after {} of its fields were wrapped,", envelopes.len());
+                    return Err(ClientError::Refused(Refusal::TooLarge {
+                        what,
+                        bytes: bytes as u64,
+                        limit: limit as u64,
+                    }));
+                }
             }
             Ok(Cow::Owned(splice(json, envelopes)))
         })
         .await
+    }
+
+    async fn check_seal(&self, wrap: &Wrap, prefix: &str) -> Result<(), ClientError> {
+        // A wider seal has other readers, or may gain them.
+        if self.announced_list().await?.get(prefix).is_none() {
+            let mistake = if wrap.under.is_some() { "it" } else { "the first reader's name" };
+            return Err(ClientError::withheld(format!(
+                "{} is not a sealed prefix; check {mistake} against `conclave sealed list`",
+                shown(prefix, 200)
+            )));
+        }
+        // With a prefix of the caller's choice the readers are only a limit, so that one can be named before the seal has it.
+        if wrap.under.is_none()
+            && let Some(seal) = self.generation(prefix.as_bytes()).await?
+            && let Some(absent) = wrap
+                .readers
+                .iter()
+                .find(|name| seal.recipients().all(|it| it.organization != **name))
+        {
+            return Err(ClientError::withheld(format!(
+                "{} could not read an envelope of {}; name the partner as the first reader, or say under which prefix to wrap",
+                shown(absent, 80),
+                shown(prefix, 200)
+            )));
+        }
+        Ok(())
     }
 
     /// Whether two inputs differ only in the ciphertexts of equal values; `None` if this client cannot open them.

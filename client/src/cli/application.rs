@@ -4,6 +4,7 @@ use clap::Args;
 use conclave_client_lib::applications::{ApplicationError, Replied};
 use conclave_client_lib::client::Client;
 use conclave_client_lib::for_cli::check_idempotency_key;
+use conclave_client_lib::secret_fields::Demand;
 use conclave_client_lib::text::{printable, shown};
 use conclave_config::ExitCode;
 use conclave_consensus::common::version::ClusterVersion;
@@ -14,7 +15,7 @@ use serde_json::Map;
 use super::common::json_input::read_json;
 use super::common::receipt_file::{ReceiptFile, ReceiptTo};
 use super::common::secret_fields::{SecretFields, remedy};
-use super::common::{Common, close, closing};
+use super::common::{Common, closing};
 use super::dry_run;
 use super::output::{Failure, Format, Table, note, print, warn};
 
@@ -32,7 +33,7 @@ pub(super) struct Call {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Prints the application's reply, which is JSON. A refusal exits with 4, and has a receipt too. An input with a plain value in \
-a secret field also exits with 4, but is not sent.")]
+a secret field is not sent, and exits with 4, or with 3 if you have named readers.")]
 pub(super) struct Invoke {
     /// The application, as `conclave applications` lists it
     name: String,
@@ -141,15 +142,7 @@ impl Invoke {
         let json = read_json("input", self.json).await?;
         let client =
             if self.dry_run { common.connect() } else { common.connect_for(&self.receipt) };
-        let client = self.secrets.apply(client?).with_remedy(remedy);
-        // The library lets a query pass without an envelope, but this user has named readers for it.
-        if kind == Kind::Query
-            && self.secrets.wrap.is_empty()
-            && let Err(error) = client.check_input(&json).await
-        {
-            close(&client).await;
-            return Err(error.into());
-        }
+        let client = self.secrets.apply(client?).demanding(Demand::All).with_remedy(remedy);
         if self.dry_run {
             return dry_run::run(&client, &self.name, kind, &json, common).await;
         }
@@ -184,12 +177,11 @@ impl Invoke {
             common.wrote_nothing();
             refused.warning().inspect(|it| warn(it));
             let mut details = dry_run::refusal_fields(&refused.reply);
-            if refused.withheld().is_some() {
-                details.insert("withheld".into(), true.into());
-            } else if matches!(refused.reply, Reason::KeyReused(..)) {
+            details.extend(refused.withheld().map(|_| ("withheld".to_owned(), true.into())));
+            if matches!(refused.reply, Reason::KeyReused(..)) {
                 // The file may hold the receipt of the first call with this key.
                 details.insert("code".into(), "key_reused".into());
-            } else {
+            } else if refused.withheld().is_none() {
                 write_receipt(receipt, &client, &refused).await?;
             }
             common.details.get_or_init(|| details);

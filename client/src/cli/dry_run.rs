@@ -28,7 +28,7 @@ pub(super) async fn run(
             Format::Simple | Format::Table => print(&lines(&tried))?,
         }
     }
-    let refused = |why| Failure::new(ExitCode::Refused, reason_with(why, Some(&tried.remark)));
+    let refused = |why| Failure::new(ExitCode::Refused, words(why, &tried));
     tried.reply.as_ref().map(|_| ExitCode::Ok).map_err(refused)
 }
 
@@ -54,12 +54,26 @@ pub(super) fn to_json(tried: &DryRun, mut fields: Map<String, Value>) -> String 
         Ok(reply) => format!(r#""reply":{},"#, one_line_of_json(reply)),
         Err(why) => {
             fields.extend(refusal_fields(why));
-            fields.insert("message".into(), reason_with(why, Some(&tried.remark)).into());
+            fields.insert("message".into(), words(why, tried).into());
+            fields.extend(is_withheld(tried).then(|| ("withheld".to_owned(), true.into())));
             String::new()
         }
     };
     let events = Vec::from_iter(tried.events.iter().map(emitted_json)).join(",");
     format!(r#"{{{reply}"events":[{events}],{}"#, &Value::from(fields).to_string()[1..])
+}
+
+/// Whether the client has refused the input itself. The replicas have a remark only for a run, which has fuel.
+pub(super) fn is_withheld(tried: &DryRun) -> bool {
+    tried.fuel_max == 0 && !tried.remark.is_empty()
+}
+
+fn words(failure: &Reason, tried: &DryRun) -> String {
+    if is_withheld(tried) {
+        tried.remark.clone()
+    } else {
+        reason_with(failure, Some(&tried.remark))
+    }
 }
 
 fn warning(tried: &DryRun) -> Option<&str> {

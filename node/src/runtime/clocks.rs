@@ -164,7 +164,8 @@ static OFFSET_FILE: OnceLock<PathBuf> = OnceLock::new();
 /// Lets the clock follow the jumps of `conclave application dev`, if that has made this cluster.
 pub(crate) fn follow_jumps(home: &Path, genesis: &Genesis) {
     if dev_clock::may_jump(genesis) {
-        OFFSET_FILE.get_or_init(|| home.with_file_name(dev_clock::FILE_NAME));
+        let file = OFFSET_FILE.get_or_init(|| home.with_file_name(dev_clock::FILE_NAME));
+        tracing::warn!(file = %file.display(), "this is a throwaway cluster, whose clock follows a file");
     }
 }
 

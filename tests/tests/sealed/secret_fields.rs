@@ -1,6 +1,7 @@
 //! The secret rate of the invoices' bids, on every path by which an input leaves a client.
 
 use conclave_client::{ApplicationError, Client, ClientHome};
+use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::execution::applications::Kind;
 use conclave_tests::{Cluster, Running, Setup, http, wait};
 use serde_json::{Value, json};
@@ -37,6 +38,15 @@ fn gateway(cluster: &Cluster, more: &[&str]) -> (Running, SocketAddr) {
     (gateway, address.expect("an address"))
 }
 
+fn with_client(cluster: &Cluster, id: usize, act: impl AsyncFnOnce(&Client)) {
+    tokio::runtime::Runtime::new().expect("a runtime").block_on(async {
+        let home = ClientHome::load(cluster.client_home(id)).expect("a home");
+        let client = Client::connect(home).expect("a client").with_timeout(wait::DEADLINE);
+        act(&client).await;
+        client.close().await;
+    });
+}
+
 fn post(address: SocketAddr, route: &str, key: &str, body: &str) -> (u16, Value) {
     let (status, text) =
         http::post_once(address, &format!("{ROUTES}/{route}"), key, body).expect("a response");
@@ -60,7 +70,6 @@ fn no_path_sends_a_plain_or_mistyped_secret() {
         (twice, "bid.rate"),
         (plain.replace("rate", "price"), "bid.price"),
         (plain.replace("bid", "offer"), "offer.rate"),
-        (json!(plain).to_string(), "the input"),
     ] {
         for command in ["call", "call --dry-run", "call --idempotency-key k --receipt none"] {
             sh(&format!("client 2 {command} invoices '{input}'")).exits(4).says(&[
@@ -76,6 +85,9 @@ fn no_path_sends_a_plain_or_mistyped_secret() {
         }
     }
     assert!(!cluster.scratch("none").exists());
+    sh(&format!("client 2 call invoices '{}'", json!(plain)))
+        .exits(4)
+        .says(&["encode it only once"]);
     sh(&format!("client 2 query invoices '{plain}'"))
         .exits(4)
         .says(&["nothing was sent", "bid.rate"]);
@@ -85,16 +97,18 @@ fn no_path_sends_a_plain_or_mistyped_secret() {
     assert_eq!(post(address, "invoice/call", "k", &plain).0, 404);
     assert_eq!(post(address, "invoices/query?receipt=quick", "k", &plain).1["withheld"], true);
 
-    tokio::runtime::Runtime::new().expect("a runtime").block_on(async {
-        let home = ClientHome::load(cluster.client_home(3)).expect("a home");
-        let client = Client::connect(home).expect("a client").with_timeout(wait::DEADLINE);
-        for (name, input) in [("invoices", &plain[..]), ("invoices#k", &plain), ("invoices", &plain[1..])] {
+    with_client(&cluster, 3, async |client| {
+        for (name, input) in
+            [("invoices", &plain[..]), ("invoices#k", &plain), ("invoices", &plain[1..])]
+        {
             let error = client.call_json(name, input).await.expect_err("it is withheld");
-            assert!(matches!(&error, ApplicationError::Refused(it) if it.withheld().is_some() && it.receipt().is_none()), "{error}");
+            assert!(
+                matches!(&error, ApplicationError::Refused(it) if it.withheld().is_some() && it.receipt().is_none()),
+                "{error}"
+            );
         }
         let words = client.explain(Kind::Call, "invoices", &plain).await.expect("words");
         assert!(words.contains("with_wrap") && !words.contains(SECRET), "{words}");
-        client.close().await;
     });
 
     sh(&format!(
@@ -141,6 +155,9 @@ fn a_wrapped_call_is_repeated_only_with_the_same_values_and_one_gateway_serves_a
     call(&plain, "--wrap rate --about acme/7 --sealed-for globex --under initech/acme/")
         .exits(3)
         .says(&["also sealed for"]);
+    call(&plain, &format!("{wrap} --sealed-for umbrella"))
+        .exits(3)
+        .says(&["'umbrella' could not read"]);
     call(&plain, &format!("{wrap} --dry-run")).succeeds();
     // The explanation of a refusal sends the input again.
     call(&plain.replace("\"acme/7\"", "7"), wrap).exits(4).says(&["bid.id: invalid type"]);
@@ -160,7 +177,11 @@ fn a_wrapped_call_is_repeated_only_with_the_same_values_and_one_gateway_serves_a
         assert_eq!(post(address, route, "first", &input).0, 409, "{route} {input}");
     }
     // A refusal would settle the first attempt, which has succeeded.
-    call(&plain, "--idempotency-key first").exits(4).says(&["key_reused"]);
+    call(&plain, "--idempotency-key first").exits(4).says(&[
+        "key_reused",
+        "has run",
+        "--wrap rate",
+    ]);
     let opened = sh("client 0 events invoices --last 1 --no-follow | client 0 sealed open")
         .succeeds()
         .json();
@@ -169,11 +190,18 @@ fn a_wrapped_call_is_repeated_only_with_the_same_values_and_one_gateway_serves_a
     let status = |route: &str, input: &str| post(address, route, route, input).0;
     assert_eq!(status("invoices/call", r#"{"accept":[]}"#), 200);
     assert_eq!(status("invoices/call?sealed_for=acme", r#"{"accept":[]}"#), 400);
+    assert_eq!(status("invoices/query?sealed_for=acme", r#"{"list":{"status":"accepted"}}"#), 400);
     assert_eq!(status("invoices/call?wrap=rate&about=acme/8", &plain), 400);
+    let many = json!(vec![json!({"rate": 1}); 50_000]).to_string();
+    assert_eq!(post(address, route, "many", &many).0, 413);
     for input in [&plain, &format!(r#"{{"offer":{SECRET}}}"#)] {
         assert_eq!(status("invoices/call", input), 400);
         assert_eq!(status("invoices/call?public_input=true", input), 400);
     }
+
+    sh("pass suspend invoices; rm net/client2/samples-*").succeeds();
+    call(&plain, wrap).exits(4).says(&["suspended"]);
+    assert_eq!(call(&plain, &keyed).succeeds().json()["position"], first["position"]);
     assert_never_sent(&mut cluster, SECRET);
 }
 
@@ -191,6 +219,7 @@ fn a_call_waits_for_samples_only_if_they_are_old_and_lack_one_of_its_names() {
     let remember = |sample: &str, read_at: u64| {
         let mut changed = stored();
         (changed["calls"], changed["read_at"]) = (json!([sample]), read_at.into());
+        changed["queries"] = json!([]);
         fs::write(&file, changed.to_string()).expect("our own file");
     };
     remember(r#"{"other":1}"#, stored()["read_at"].as_u64().expect("a time"));
@@ -200,6 +229,18 @@ fn a_call_waits_for_samples_only_if_they_are_old_and_lack_one_of_its_names() {
     remember(&bid("text", "1"), 0);
     assert!(is_sent());
     assert!(stored()["calls"].to_string().contains("sealed"), "the call has refreshed them");
+    // An upgrade has added the bid to an application that had other secrets, a few seconds after this home's last call.
+    let envelope =
+        json!({"other": {"prefix": "", "by": "", "about": "", "sealed": ""}}).to_string();
+    remember(&envelope, stored()["read_at"].as_u64().expect("a time") - 5_000);
+    assert!(!is_sent());
+    // An upgrade has made that other field public, and this home has made only stale reads since.
+    remember(&envelope, 0);
+    with_client(&cluster, 0, async |client| {
+        let stale = client.clone().with_consistency(Consistency::Stale);
+        stale.query_json("invoices", r#"{"list":{"status":"accepted"}}"#).await.expect("a page");
+    });
+    assert!(!stored()["calls"].to_string().contains("other"));
     fs::write(&file, "damaged").expect("our own file");
     assert!(!is_sent());
 }

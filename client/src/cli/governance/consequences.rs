@@ -65,18 +65,19 @@ pub(super) fn of_configuration(overview: &Overview, motion: &ListedMotion) -> Ve
         .collect()
 }
 
-/// Warns if an upgrade makes secret fields public. A caller who then forgets to wrap one publishes its value.
+/// Warns if clients would not protect a secret field. A caller who then forgets to wrap it publishes its value.
 pub(super) async fn of_module(
     client: &Client,
     deploy: &Deploy,
     module: &Module,
 ) -> Result<Option<String>, Failure> {
-    let now = client.declaration(&deploy.application).await?;
-    if !now.has_secrets() {
-        return Ok(None);
+    let forms = module.forms().unwrap_or_default();
+    let next = Declaration::of(&forms);
+    if next.has_secrets() && !Advice::Forms(forms).is_shown() {
+        return Ok(Some("this version's samples have more than 64 KiB, so clients will not learn its secret fields".to_owned()));
     }
-    let dropped =
-        Vec::from_iter(now.dropped_by(&Declaration::of(&module.forms().unwrap_or_default())));
+    let now = client.declaration(&deploy.application).await?;
+    let dropped = Vec::from_iter(now.dropped_by(&next));
     Ok((!dropped.is_empty()).then(|| {
         format!("this version no longer declares {dropped:?} secret, so clients would send plain values there")
     }))

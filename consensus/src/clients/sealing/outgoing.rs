@@ -38,7 +38,7 @@ pub enum Withheld {
     Unsealed(String),
     /// The seal over this key has these recipients, which the writer has not named.
     #[error(
-        "{0:?} is also sealed for {1:?}; choose another prefix or have the seal changed, or else give this command or gateway one --sealed-for for each reader"
+        "{0:?} is also sealed for {1:?}; if they may read it, give this command or gateway one --sealed-for for each (in a URL, sealed_for), and otherwise choose another prefix or have the seal changed"
     )]
     OtherReaders(String, Vec<String>),
     /// The envelope for this key has a secret that others than the present recipients of its seal may know.

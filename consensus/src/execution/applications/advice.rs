@@ -132,6 +132,13 @@ impl Advice {
         tagged::join(tagged::ADVICE, &wire::encode(self))
     }
 
+    /// Whether these forms are short enough for a replica to show them.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_shown(&self) -> bool {
+        self.encode().len() <= 64 << 10
+    }
+
     /// Reads an answer. That of an earlier release is [`Self::None`].
     #[must_use]
     pub fn decode(answer: &[u8]) -> Self {

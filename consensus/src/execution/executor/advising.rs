@@ -18,7 +18,7 @@ use conclave_crypto::mistake;
 use serde_bytes::ByteBuf;
 use std::ops::ControlFlow;
 
-/// A page of rows ends after so many rows or bytes. Forms of more bytes are not shown.
+/// A page of rows ends after so many rows or bytes.
 const ROWS_MAX: usize = 512;
 const BYTES_MAX: usize = 64 << 10;
 
@@ -34,10 +34,9 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         // A suspension is meant to keep all of an application's code from running.
         let running = |name| self.callable(&*self.storage, name).map(|it| it.ok().map(|it| it.1));
         let advice = match inquiry {
-            Inquiry::Forms(name) => running(name)?
-                .and_then(forms)
-                .map(Advice::Forms)
-                .filter(|it| it.encode().len() <= BYTES_MAX),
+            Inquiry::Forms(name) => {
+                running(name)?.and_then(forms).map(Advice::Forms).filter(Advice::is_shown)
+            }
             Inquiry::Explain(name, input, json) => {
                 running(name)?.and_then(|it| explain(it, *input, json)).map(Advice::Explanation)
             }

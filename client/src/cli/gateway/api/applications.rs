@@ -21,7 +21,7 @@ use super::problem::{Cause, Problem};
 use super::{Api, json_in};
 use crate::cli::application::NO_RECORD;
 use crate::cli::deployments::deployment_json;
-use crate::cli::dry_run::{refusal_fields, to_json};
+use crate::cli::dry_run::{is_withheld, refusal_fields, to_json};
 
 /// A call or a query, without its input.
 struct Invocation {
@@ -205,7 +205,7 @@ impl Api {
                 )
             }
             Err(ApplicationError::Refused(refused)) => {
-                let mut problem = problem(&refused.reply, application);
+                let mut problem = problem(&refused.reply, application, refused.withheld());
                 if refused.reply.is_of_application() && !is_lookup {
                     problem.message = client.words_of(&refused, *kind, application, json).await;
                 }
@@ -273,7 +273,13 @@ impl Api {
                 let (status, word) = Cause::Refused.parts();
                 (status, Some(("error".to_owned(), word.into())))
             }
-            Err(failure) => return Err(problem(failure, application)),
+            Err(failure) => {
+                return Err(problem(
+                    failure,
+                    application,
+                    is_withheld(&tried).then_some(&tried.remark),
+                ));
+            }
         };
         Ok(OwnResponse::new(status, to_json(&tried, Map::from_iter(word))))
     }
@@ -293,7 +299,8 @@ impl Body {
     }
 }
 
-fn problem(failure: &Failure, application: &str) -> Problem {
+/// The error for a refusal, with the client's own words if it has withheld the input.
+fn problem(failure: &Failure, application: &str, withheld: Option<&str>) -> Problem {
     let cause = match failure {
         Failure::Refused(_)
         | Failure::Malformed
@@ -302,7 +309,11 @@ fn problem(failure: &Failure, application: &str) -> Problem {
         | Failure::BadModule
         | Failure::PrefixHasKeys => Cause::Refused,
         Failure::Busy => Cause::Busy,
-        Failure::Unknown => return unknown(application),
+        Failure::Unknown => {
+            let mut problem = unknown(application);
+            problem.message.extend(withheld.map(|_| ", and nothing was sent"));
+            return problem;
+        }
         Failure::Suspended => Cause::Suspended,
         Failure::Reader => Cause::Forbidden,
         Failure::Repeated(_) => {
@@ -312,7 +323,7 @@ fn problem(failure: &Failure, application: &str) -> Problem {
         }
         Failure::KeyReused(_) => Cause::KeyReused,
     };
-    cause.because(reason(failure))
+    cause.because(withheld.map_or_else(|| reason(failure), str::to_owned))
 }
 
 fn unknown(name: &str) -> Problem {

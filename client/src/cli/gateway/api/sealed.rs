@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use conclave_client_lib::client::Client;
+use conclave_client_lib::secret_fields::Demand;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::parameters::Parameters;
@@ -35,8 +36,8 @@ impl Api {
             return Err(Cause::Malformed.because(mistake));
         }
         // The gateway's readers are for all its calls. Those of a request say that this call has a secret.
-        let client =
-            self.client.clone().trusting_declarations(readers.is_empty()).with_remedy(remedy);
+        let demand = if readers.is_empty() { Demand::UndeclaredCalls } else { Demand::All };
+        let client = self.client.clone().demanding(demand).with_remedy(remedy);
         Ok(SecretFields { wrap, about, under, sealed_for: SealedFor { readers }, public_input }
             .apply(client))
     }

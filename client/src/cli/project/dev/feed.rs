@@ -3,7 +3,9 @@
 use conclave_client_lib::browse::{BlockRequest, Browser};
 use conclave_client_lib::client::Client;
 use conclave_client_lib::events::EventRecord;
+use conclave_client_lib::for_cli::input_of;
 use conclave_client_lib::text::printable_start;
+use conclave_consensus::clients::sealing::inputs::envelopes_in;
 use conclave_consensus::common::message::RequestBody;
 use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::types::Sequence;
@@ -65,10 +67,23 @@ async fn show_call(
         Ok(reply) => shortened(reply),
         // The client sends such a call again.
         Err(Reason::Busy) => return Ok(()),
+        // Each attempt of a wrapped call has other envelopes, and only its client can tell whether it is the same.
+        Err(Reason::KeyReused(first)) => format!(
+            "not run, since a call with this idempotency key has run in block {}",
+            first.height
+        ),
         Err(failure) => caller.refusal_in_words(failure, kind, application, json).await,
     };
     let organization = author.organization.as_ref().map_or("?", |(name, _)| name);
     say(&format!("{organization} {} -> {outcome}", shortened(json)))?;
+    if !envelopes_in(json.as_bytes()).is_empty()
+        && let Ok(declared) = caller.declaration(application).await
+        && let Some(path) = declared.undeclared_in(input_of(kind), json)
+    {
+        warn(&format!(
+            "the samples do not declare {path} secret, so clients would send a plain value there; add a sample that shows its envelope"
+        ));
+    }
     show_writes(application, &answer.writes)
 }
 

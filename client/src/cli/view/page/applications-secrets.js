@@ -7,7 +7,7 @@ export function secretsPart() {
   let [declared, marked, seals] = [[], [], []];
   const names = h("span");
   const readers = h("select", { name: "readers", required: true });
-  const about = h("input", { name: "about", required: true, placeholder: "Such as the id in the input", spellcheck: "false", autocapitalize: "off" });
+  const about = h("input", { name: "about", required: true, placeholder: "Such as its id", spellcheck: "false", autocapitalize: "off" });
   const missing = h("p.soft.small", "Your organization has no sealed prefix yet. Its owner makes one with ", h("code", "conclave sealed create"), ".");
   const element = h("fieldset.secrets", { hidden: true, disabled: true }, h("p", names),
     h("label", "Who may read it?", readers), h("label", "About", about), missing);

@@ -79,7 +79,12 @@ impl Invoices {
             [supplier, buyer, winner].map(|it| format!("&sealed_for={}", it.name)).concat();
         let open =
             |route, bid: &Value| supplier.post(route, None, bid).expect("JSON")["$opened"].take();
-        match call_with(&format!("wrap=rate&about={id}{readers}"), loser, "bid", losing) {
+        match call_with(
+            &format!("wrap=rate&about={id}&under=Insurer/Harbor/{readers}"),
+            loser,
+            "bid",
+            losing,
+        ) {
             Ok(()) => {
                 let row =
                     supplier.command(&format!("get invoices/inv/rows/{id} --print-value-only"));
