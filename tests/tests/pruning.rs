@@ -114,6 +114,7 @@ fn commands_work_on_a_pruned_ledger_or_say_what_was_pruned() {
     }
     let status = cluster.conclave(0, &["status", "-w", "json"]).json();
     assert!(status[0]["floor"].as_u64() > Some(1), "{status}");
+    assert!(status[0]["first_block"].is_u64(), "{status}");
 
     let observer = cluster.admit(&["--observer"]);
     wait::until("the observer to do without the pruned blocks", || {

@@ -215,6 +215,7 @@ pub(crate) fn json_rows(rows: &[DetailedStatus], sizes: Quorums) -> Vec<Value> {
                 "peers_up": status.peers_up,
                 "disconnected": row.details.as_ref().map(|details| &details.disconnected),
                 "floor": floor(row),
+                "first_block": row.details.as_ref().and_then(|details| details.first_block),
                 "archive": row.details.as_ref().map(|details| &details.archive),
                 "disk_low": row.details.as_ref().map(|details| details.disk_low),
                 "version": status.version,
