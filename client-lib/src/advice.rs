@@ -116,12 +116,13 @@ impl Client {
     }
 
     /// As [`Self::advice`], within one timeout, and with an error if too few replicas reply. Also says whether a quorum has agreed.
+    /// `None` if the replicas disagree, or are too old for reads that are not ordered.
     pub(crate) async fn try_advice(
         &self,
         inquiry: &Inquiry,
         consistency: Consistency,
         called: Instant,
-    ) -> Result<(Advice, bool), ClientError> {
+    ) -> Result<Option<(Advice, bool)>, ClientError> {
         let read = async |consistency| {
             let state = self.read_unordered(inquiry.encode(), consistency, called).await?;
             Ok::<_, ClientError>(state.map(|it| Advice::decode(&it.answer)))
@@ -129,13 +130,8 @@ impl Client {
         if consistency != Consistency::Stale
             && let Some(advice) = read(consistency).await?
         {
-            return Ok((advice, true));
+            return Ok(Some((advice, true)));
         }
-        let disagree = || {
-            ClientError::withheld(
-                "the replicas do not agree on the application's inputs; try again",
-            )
-        };
-        Ok((read(Consistency::Stale).await?.ok_or_else(disagree)?, false))
+        Ok(read(Consistency::Stale).await?.map(|advice| (advice, false)))
     }
 }

@@ -53,7 +53,19 @@ impl Client {
             let file = SamplesFile { cluster: self.cluster(), read_at, is_stale, calls, queries };
             memory.remember(application, file, is_of_quorum)
         };
-        let mut read = self.read_forms(application, consistency, called).await?;
+        let disagree = || {
+            ClientError::withheld(
+                "the replicas do not agree on the application's inputs; try again",
+            )
+        };
+        let Some(mut read) = self.read_forms(application, consistency, called).await? else {
+            // A cluster with such old replicas has no seals, and so no secrets.
+            return if self.has_version_4().await {
+                Err(disagree())
+            } else {
+                Ok(Found::Unknown(Deployments::default()))
+            };
+        };
         if read.0.is_none() {
             let mut deployments = self.deployments(consistency, called).await?;
             let is_deployed =
@@ -69,7 +81,7 @@ impl Client {
                 return Ok(Found::Suspended(known.map(|it| remember(it.calls, it.queries, false))));
             }
             // It may have been deployed or resumed between the two reads.
-            read = self.read_forms(application, consistency, called).await?;
+            read = self.read_forms(application, consistency, called).await?.ok_or_else(disagree)?;
         }
         let (forms, is_of_quorum) = (read.0.unwrap_or_default(), read.1);
         let drops = |known: Arc<Samples>| {
@@ -133,20 +145,22 @@ impl Client {
         Ok(false)
     }
 
-    /// The samples, if the replicas show any, and whether a quorum has agreed on that.
+    /// The samples, if the replicas show any, and whether a quorum has agreed on that. `None` as for [`Self::try_advice`].
     async fn read_forms(
         &self,
         application: &str,
         consistency: Consistency,
         called: Instant,
-    ) -> Result<(Option<Forms>, bool), ClientError> {
+    ) -> Result<Option<(Option<Forms>, bool)>, ClientError> {
         // Any other name is unknown, and may be too long for a read.
         if !is_valid_name(application) {
-            return Ok((None, false));
+            return Ok(Some((None, false)));
         }
         let inquiry = Inquiry::Forms(application.to_owned());
-        let (advice, is_of_quorum) = self.try_advice(&inquiry, consistency, called).await?;
-        Ok((if let Advice::Forms(forms) = advice { Some(forms) } else { None }, is_of_quorum))
+        let read = self.try_advice(&inquiry, consistency, called).await?;
+        Ok(read.map(|(advice, is_of_quorum)| {
+            (if let Advice::Forms(forms) = advice { Some(forms) } else { None }, is_of_quorum)
+        }))
     }
 
     async fn deployments(

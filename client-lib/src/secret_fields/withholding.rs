@@ -261,11 +261,11 @@ impl Client {
         let explain = async |json| {
             let inquiry = Inquiry::Explain(application.to_owned(), input, json);
             self.check_size(&inquiry.encode()).await.map_err(ClientError::Refused)?;
-            let (advice, _) = self.try_advice(&inquiry, consistency, called).await?;
-            Ok::<_, ClientError>(if let Advice::Explanation(words) = advice {
-                Some(words)
-            } else {
-                None
+            let advice = self.try_advice(&inquiry, consistency, called).await?;
+            Ok::<_, ClientError>(match advice {
+                Some((Advice::Explanation(words), _)) => Some(words),
+                Some(_) => None,
+                None => Some("the replicas disagree on it".to_owned()),
             })
         };
         // Replicas are silent both if the parser accepts and if they cannot run it. An empty input tells the two apart.
