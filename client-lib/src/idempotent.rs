@@ -153,7 +153,7 @@ impl Client {
                 }
                 result => result,
             },
-            // These replicas cannot look up a key, and nothing speaks against this input but that the application is suspended.
+            // These replicas cannot look up a key. The input was withheld only because a suspended application shows no samples.
             Err(ClientError::Invalid(_)) if !self.knows_samples(application) => {
                 self.send(request, called).await
             }

@@ -20,7 +20,8 @@ const LABELS_SHOWN_MAX: usize = 5;
 impl Client {
     /// Encrypts JSON for the recipients of a sealed prefix, as a part of a call. The envelope commits this client's organization
     /// to the value, for the subject `about`. This function returns a different envelope each time, so reuse the first envelope
-    /// when you retry an application call, or let [`Self::with_wrap`] make them. Its `prefix` is that of the seal, which may be wider than the given one.
+    /// when you retry an application call, or let [`Self::with_wrap`] make them. Its `prefix` is that of the seal, which may be
+    /// wider than the given one.
     ///
     /// # Errors
     /// If the text is not JSON or the prefix is not sealed, and as [`Self::put`] under that prefix.

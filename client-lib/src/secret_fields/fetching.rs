@@ -99,7 +99,7 @@ impl Client {
         Ok(Found::Running(remember(forms.calls, forms.queries, is_of_quorum)))
     }
 
-    /// Fetches newer samples without delaying the caller, unless that is under way.
+    /// Fetches newer samples without delaying the caller, unless such a read is in flight.
     pub(super) fn refresh_samples(
         &self,
         application: &str,

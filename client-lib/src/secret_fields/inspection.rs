@@ -60,7 +60,7 @@ struct Match<'d> {
 
 struct Walk<'d, 'a> {
     declaration: &'d Declaration,
-    /// Only an input with unknown parts needs them.
+    /// The fields that lead to a secret, by name. Only an input with unknown parts needs them.
     namesakes: OnceCell<BTreeMap<&'d str, &'d Place>>,
     path: Vec<String>,
     found: Inspection<'d, 'a>,
@@ -274,7 +274,7 @@ fn lacking<'d>(place: &'d Place, fields: &Fields<'_>) -> Option<&'d str> {
     absent.find_map(|name| place.fields()[name].secret())
 }
 
-/// The field that leads to a secret, and whose name is one slip of the finger away from this one.
+/// The field that leads to a secret, and whose name is one edit away from this one.
 fn similar<'d>(place: &'d Place, name: &str) -> Option<&'d Place> {
     let letters = |name: &str| name.to_lowercase().replace(['_', '-'], "");
     let name = letters(name);

@@ -24,7 +24,7 @@ const RECENT_MS: u64 = 2_000;
 #[derive(Debug)]
 pub(super) struct Samples {
     pub(super) declaration: Declaration,
-    /// Whether a read of newer ones is under way beside the calls.
+    /// Whether a read of newer ones is in flight beside the calls.
     pub(super) is_refreshing: AtomicBool,
     pub(super) file: SamplesFile,
 }

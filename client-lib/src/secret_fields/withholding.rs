@@ -240,7 +240,7 @@ impl Client {
                 "{path} is JSON inside a string, and may hold a secret; encode it only once"
             );
         }
-        // The place is one in the copy.
+        // The line and column refer to the copy with the dummies, and would mislead.
         let words = words.rsplit_once(" at line ").map_or(words, |(words, _)| words);
         let words = printable_start(words, EXPLANATION_CHARACTERS_MAX);
         let remedy = (self.policy.remedy)(wrap_name(secret.unwrap_or_default()));

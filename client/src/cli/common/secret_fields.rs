@@ -8,7 +8,7 @@ use std::path::Path;
 
 use super::sealed_for::SealedFor;
 
-/// What a caller says about the secrets in its input.
+/// The options with which a caller names the secret fields of its input, and their readers.
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct SecretFields {
     /// Encrypts every field of this name for the readers of --sealed-for; may be repeated. With NAME.* it encrypts each item or entry
