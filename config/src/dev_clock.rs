@@ -37,3 +37,24 @@ pub fn read(file: &Path) -> Option<u64> {
 pub fn write(file: &Path, offset_ms: u64) -> Result<(), ConfigError> {
     replace_file(file, &format!("{offset_ms}\n"))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testnet::{TestnetOptions, testnet};
+
+    #[test]
+    fn the_clock_jumps_only_with_the_reserved_name_and_all_replicas_on_loopback() {
+        let directory = tempfile::tempdir().unwrap();
+        let made =
+            testnet::<ConfigError>(&TestnetOptions::new(directory.path().join("net")), |_| Ok(()));
+        let mut genesis = made.unwrap().genesis;
+        assert!(!may_jump(&genesis));
+        CLUSTER_NAME.clone_into(&mut genesis.name);
+        assert!(may_jump(&genesis));
+        for address in ["192.0.2.7:7100", "localhost.example:7100"] {
+            address.clone_into(&mut genesis.membership.members[3].address);
+            assert!(!may_jump(&genesis), "{address}");
+        }
+    }
+}
