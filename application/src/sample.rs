@@ -12,11 +12,11 @@ use std::iter::repeat_n;
 /// From this depth on, lists and options are empty. At twice this depth, sampling a recursive type fails.
 const DEPTH: usize = 6;
 
-/// The most values that are made up for one type. The variants of a recursive enum have no end.
+/// The most values that are made up for one type.
 const ATTEMPTS_MAX: usize = 1000;
 
 /// A value as JSON for each variant of the type's first enum. Further enums have their first variant, and each other variant of theirs
-/// gets a sample if it has an envelope.
+/// gets a sample if it has an envelope. An enum within itself keeps its first variant, or the samples would be too many to show.
 pub(crate) fn samples<T: Json>() -> Vec<String> {
     let (mut found, mut plans) = (Vec::new(), VecDeque::from([Vec::new()]));
     for _ in 0..ATTEMPTS_MAX {
@@ -47,6 +47,8 @@ struct Attempt {
     /// Each lies within the one before. All other enums have their first variant.
     choices: Vec<Choice>,
     enums: Cell<usize>,
+    /// The names of the enums of the choices so far.
+    chosen: RefCell<Vec<&'static str>>,
     /// The choices that are left within the last one.
     others: RefCell<Vec<Choice>>,
     /// Whether an envelope lies within the last choice.
@@ -74,14 +76,15 @@ impl<'a> Sample<'a> {
         }
     }
 
-    fn variant(self, count: usize) -> Result<Variant<'a>, Error> {
-        let Attempt { choices, enums, others, .. } = self.attempt;
+    fn variant(self, name: &'static str, count: usize) -> Result<Variant<'a>, Error> {
+        let Attempt { choices, enums, chosen, others, .. } = self.attempt;
         let number = enums.replace(enums.get() + 1);
-        if self.is_new {
+        if self.is_new && !chosen.borrow().contains(&name) {
             others.borrow_mut().extend((1..count).map(|variant| (number, variant)));
         }
-        let variant =
-            choices.iter().find(|(it, _)| *it == number).map_or(0, |(_, variant)| *variant);
+        let choice = choices.iter().find(|(it, _)| *it == number);
+        chosen.borrow_mut().extend(choice.map(|_| name));
+        let variant = choice.map_or(0, |(_, variant)| *variant);
         let is_new = self.is_new || choices.last() == Some(&(number, variant));
         Ok(Variant(variant, Self { is_new, ..self.inner()? }))
     }
@@ -117,7 +120,7 @@ impl<'de> Deserializer<'de> for Sample<'_> {
             self.deserialize_tuple(fields.len(), visitor)
         },
         deserialize_map() => visitor.visit_map(MapDeserializer::new(repeat_n((self.inner()?, self.inner()?), self.items()))),
-        deserialize_enum(_: &str, names: &[&str]) => visitor.visit_enum(self.variant(names.len())?),
+        deserialize_enum(name: &'static str, variants: &[&str]) => visitor.visit_enum(self.variant(name, variants.len())?),
     }
 
     serde::forward_to_deserialize_any! { i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 identifier ignored_any }
@@ -194,5 +197,17 @@ mod tests {
             found,
             r#"{"Offer":["Free","Free",E]} {"Amend":"Free"} {"Offer":[S,"Free",E]} {"Offer":["Free",S,E]} {"Amend":S}"#
         );
+    }
+
+    #[test]
+    fn a_recursive_enum_has_one_sample_for_each_variant() {
+        #[derive(Serialize, Deserialize)]
+        enum Price {
+            Open(u64),
+            Secret(Envelope),
+            Sum(Box<Price>, Box<Price>),
+            Least(Vec<Price>),
+        }
+        assert_eq!(samples::<Price>().len(), 4);
     }
 }
