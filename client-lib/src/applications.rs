@@ -32,7 +32,7 @@ use serde::de::IgnoredAny;
 use std::time::{Duration, Instant};
 
 use crate::client::Client;
-use crate::dry_run::now;
+use crate::clock::now;
 use crate::error::ClientError;
 use crate::governing::GovernError;
 use crate::text::printable;

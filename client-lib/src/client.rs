@@ -34,8 +34,8 @@ use crate::gathering::Gathering;
 use crate::proven_height::LedgerWentBack;
 use crate::range_counts::RangeCounts;
 use crate::renewal::WaitingRenewal;
+use crate::screening::{Policy, SampleMemory};
 use crate::seal_state::SealState;
-use crate::secret_fields::{Policy, SampleMemory};
 use crate::shared_home::SharedHome;
 use crate::text::DURATION_MAX;
 

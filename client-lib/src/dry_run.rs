@@ -2,18 +2,16 @@
 
 use conclave_application::Input;
 use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::clients::sealing::Withheld;
-use conclave_consensus::clients::sealing::inputs::has_opened;
 use conclave_consensus::common::outcome::State;
-use conclave_consensus::common::types::Timestamp;
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::applications::{Advice, DryRun, Inquiry};
 use conclave_consensus::execution::kv;
-use std::time::{Instant, UNIX_EPOCH};
+use std::time::Instant;
 
 use crate::applications::ApplicationError;
 use crate::call_failure::CallFailure;
 use crate::client::Client;
+use crate::clock::now;
 use crate::error::ClientError;
 
 /// Replicas at different heights disagree if the rows that a run reads have changed in between. Calls have no such problem.
@@ -112,17 +110,4 @@ impl Client {
         }
         self.cluster_version() >= ClusterVersion::FOURTH
     }
-}
-
-/// This machine's time.
-pub(crate) fn now() -> Timestamp {
-    Timestamp(UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64)
-}
-
-/// Refuses an input that contains the plaintext of a sealed value, before any replica sees it.
-///
-/// # Errors
-/// If the input has a field `$opened`.
-pub fn check_unopened(json: &str) -> Result<(), ClientError> {
-    if has_opened(json) { Err(Withheld::Opened.into()) } else { Ok(()) }
 }

@@ -5,13 +5,13 @@
 
 pub use crate::applications::input_of;
 pub use crate::browse::receipts::BEFORE_VERSION_3;
-pub use crate::dry_run::check_unopened;
 pub use crate::idempotent::{check_idempotency_key, retry_unavailable};
 pub use crate::lease::clock::{since_boot, sleep_while};
 pub use crate::own_replicas::{
     former as former_own_replicas, why_none_votes as why_no_own_replica_votes,
 };
 pub use crate::proven_height::proven_height;
+pub use crate::screening::check_unopened;
 pub use crate::stored_members::StoredMembers;
 pub use crate::version::version_3_height;
 pub use conclave_consensus::clients::client::client_core::Signing;

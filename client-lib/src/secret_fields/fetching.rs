@@ -10,12 +10,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use super::declaration::Declaration;
-use super::memory::Samples;
 use crate::client::Client;
-use crate::dry_run::now;
+use crate::clock::now;
 use crate::error::ClientError;
 use crate::governing::GovernError;
+use crate::screening::{Declaration, Samples};
 
 /// The state of an application.
 pub(super) enum Found {

@@ -16,21 +16,10 @@
 //!
 //! `docs/internals/secret-fields.md` has the rules and their reasons.
 
-mod declaration;
 mod fetching;
-mod inspection;
-mod memory;
-#[cfg(test)]
-mod mistakes_tests;
-mod splicing;
 mod withholding;
 mod wrapping;
 
-pub use declaration::Declaration;
-pub(crate) use memory::SampleMemory;
+pub use crate::screening::{Declaration, Wrap};
 #[doc(hidden)]
-pub use withholding::Demand;
-pub(crate) use withholding::Policy;
-pub use wrapping::Wrap;
-#[doc(hidden)]
-pub use wrapping::{has_field, wrap_name};
+pub use crate::screening::{Demand, has_field, wrap_name};

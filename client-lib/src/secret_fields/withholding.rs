@@ -8,49 +8,17 @@ use conclave_consensus::execution::applications::{Advice, Failure, Inquiry};
 use std::sync::Arc;
 use std::time::Instant;
 
-use super::declaration::Declaration;
 use super::fetching::Found;
-use super::inspection::{Finding, Inspection};
-use super::memory::Samples;
-use super::wrapping::{Wrap, wrap_name};
 use crate::applications::ApplicationError;
 use crate::client::Client;
-use crate::dry_run::check_unopened;
 use crate::error::ClientError;
+use crate::screening::{
+    Declaration, Demand, Finding, Inspection, Samples, check_unopened, wrap_name,
+};
 use crate::text::printable_start;
 
 /// The most characters of the parser's words in an error.
 const EXPLANATION_CHARACTERS_MAX: usize = 300;
-
-/// How a client treats the inputs of applications.
-#[derive(Clone, Debug)]
-pub(crate) struct Policy {
-    pub(super) wrap: Option<Arc<Wrap>>,
-    /// Whether the caller has said that its inputs hold no secret.
-    is_public: bool,
-    demand: Demand,
-    /// Tells the user of this program how to wrap a field.
-    remedy: fn(&str) -> String,
-}
-
-/// The inputs that need an envelope if the client has named readers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
-pub enum Demand {
-    /// Every call, so that the same client can also query.
-    Calls,
-    /// Queries too, since the user has named the readers for this one input.
-    All,
-    /// Every call, unless the application has secret fields, and its samples show that this call has none of them.
-    UndeclaredCalls,
-}
-
-impl Default for Policy {
-    fn default() -> Self {
-        let remedy = |field: &str| format!("wrap {field:?} with `Client::with_wrap`");
-        Self { wrap: None, is_public: false, demand: Demand::Calls, remedy }
-    }
-}
 
 impl Client {
     /// The same client, which sends inputs as they are, **even with plain values in secret fields**. That gets a receipt for the

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use super::declaration::Declaration;
-use crate::dry_run::now;
+use crate::clock::now;
 use crate::shared_home::SharedHome;
 
 /// Samples are refreshed from this age on.
@@ -22,11 +22,11 @@ const RECENT_MS: u64 = 2_000;
 
 /// The samples of one application, as they were last read.
 #[derive(Debug)]
-pub(super) struct Samples {
-    pub(super) declaration: Declaration,
+pub(crate) struct Samples {
+    pub(crate) declaration: Declaration,
     /// Whether a read of newer ones is in flight beside the calls.
-    pub(super) is_refreshing: AtomicBool,
-    pub(super) file: SamplesFile,
+    pub(crate) is_refreshing: AtomicBool,
+    pub(crate) file: SamplesFile,
 }
 
 /// Shared by all clones of a client. It has only applications that are deployed.
@@ -40,18 +40,18 @@ pub(crate) struct SampleMemory {
 }
 
 impl Samples {
-    pub(super) fn new(file: SamplesFile) -> Arc<Self> {
+    pub(crate) fn new(file: SamplesFile) -> Arc<Self> {
         let declaration = Declaration::of_samples(&file.calls, &file.queries);
         Arc::new(Self { declaration, is_refreshing: AtomicBool::new(false), file })
     }
 
     /// Whether a caller with this consistency should get newer ones.
-    pub(super) fn is_old(&self, consistency: Consistency) -> bool {
+    pub(crate) fn is_old(&self, consistency: Consistency) -> bool {
         self.age_ms() >= AGE_MAX_MS || (self.file.is_stale && consistency != Consistency::Stale)
     }
 
     /// Whether an input that they do not account for has to wait for newer ones. An application that has secrets is likely to get more.
-    pub(super) fn may_lack_fields(&self, consistency: Consistency) -> bool {
+    pub(crate) fn may_lack_fields(&self, consistency: Consistency) -> bool {
         self.is_old(consistency) || (self.declaration.has_secrets() && self.age_ms() >= RECENT_MS)
     }
 
@@ -67,7 +67,7 @@ impl SampleMemory {
         Self { known: RwLock::default(), directory, cluster: home.cluster, observes }
     }
 
-    pub(super) fn get(&self, application: &str) -> Option<Arc<Samples>> {
+    pub(crate) fn get(&self, application: &str) -> Option<Arc<Samples>> {
         if let Some(known) = self.known.read().get(application) {
             return Some(Arc::clone(known));
         }
@@ -78,7 +78,7 @@ impl SampleMemory {
     }
 
     /// Remembers the result of a read, and returns the samples that count now. Only a quorum can make a secret field public.
-    pub(super) fn remember(
+    pub(crate) fn remember(
         &self,
         application: &str,
         file: SamplesFile,

@@ -6,7 +6,7 @@ use serde_json::value::RawValue;
 pub(super) const DEPTH_MAX: usize = 128;
 
 /// Replaces parts that were borrowed from `json`. A part within another one goes with that one.
-pub(super) fn splice(json: &str, mut parts: Vec<(&RawValue, String)>) -> String {
+pub(crate) fn splice(json: &str, mut parts: Vec<(&RawValue, String)>) -> String {
     let start = |part: &RawValue| part.get().as_ptr().addr() - json.as_ptr().addr();
     parts.sort_by_key(|(part, _)| start(part));
     let (mut spliced, mut copied) = (String::with_capacity(json.len()), 0);

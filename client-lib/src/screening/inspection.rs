@@ -27,27 +27,27 @@ type Fields<'a> = [(String, &'a RawValue)];
 
 /// The findings in one input.
 #[derive(Debug, Default)]
-pub(super) struct Inspection<'d, 'a> {
+pub(crate) struct Inspection<'d, 'a> {
     /// Whether the input is not JSON.
-    pub(super) is_broken: bool,
+    pub(crate) is_broken: bool,
     /// The plain values in secret fields and in envelopes.
-    pub(super) exposed: Vec<Finding<'d, 'a>>,
+    pub(crate) exposed: Vec<Finding<'d, 'a>>,
     /// The values that are secrets if the input is malformed. Only the application's parser can tell.
-    pub(super) suspects: Vec<Finding<'d, 'a>>,
+    pub(crate) suspects: Vec<Finding<'d, 'a>>,
     /// The path of the first envelope that is not in a secret field.
-    pub(super) undeclared: Option<String>,
+    pub(crate) undeclared: Option<String>,
     /// Whether the samples fail to account for some part of the input.
-    pub(super) has_unknown: bool,
+    pub(crate) has_unknown: bool,
 }
 
 /// A value that is not to be sent.
 #[derive(Debug)]
-pub(super) struct Finding<'d, 'a> {
-    pub(super) value: &'a RawValue,
+pub(crate) struct Finding<'d, 'a> {
+    pub(crate) value: &'a RawValue,
     /// Its path in the input, for people. Only the first finding of each kind has one.
-    pub(super) path: String,
+    pub(crate) path: String,
     /// The declared field for which it stands; `None` for an envelope that is not declared.
-    pub(super) secret: Option<&'d str>,
+    pub(crate) secret: Option<&'d str>,
 }
 
 /// The place that a value has in the samples.
@@ -67,7 +67,7 @@ struct Walk<'d, 'a> {
 }
 
 impl<'d, 'a> Inspection<'d, 'a> {
-    pub(super) fn of(declaration: &'d Declaration, input: Input, json: &'a str) -> Self {
+    pub(crate) fn of(declaration: &'d Declaration, input: Input, json: &'a str) -> Self {
         let Ok(value) = serde_json::from_str(json) else {
             return Self { is_broken: true, has_unknown: true, ..Self::default() };
         };
@@ -82,12 +82,12 @@ impl<'d, 'a> Inspection<'d, 'a> {
     }
 
     /// Whether the input may be sent without further questions.
-    pub(super) fn is_clear(&self) -> bool {
+    pub(crate) fn is_clear(&self) -> bool {
         !self.is_broken && self.exposed.is_empty() && self.suspects.is_empty()
     }
 
     /// The input with a dummy in place of each suspect value.
-    pub(super) fn with_dummies(&self, json: &str) -> String {
+    pub(crate) fn with_dummies(&self, json: &str) -> String {
         splice(
             json,
             self.suspects.iter().map(|it| (it.value, dummy(it.value, DUMMY_DEPTH_MAX))).collect(),
@@ -286,7 +286,7 @@ fn similar<'d>(place: &'d Place, name: &str) -> Option<&'d Place> {
 }
 
 /// Whether this is neither null nor an envelope.
-pub(super) fn is_plain(value: &RawValue) -> bool {
+pub(crate) fn is_plain(value: &RawValue) -> bool {
     value.get() != "null" && !is_envelope(value)
 }
 

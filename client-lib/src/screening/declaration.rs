@@ -21,7 +21,7 @@ impl Declaration {
         Self::of_samples(&forms.calls, &forms.queries)
     }
 
-    pub(super) fn of_samples(calls: &[String], queries: &[String]) -> Self {
+    pub(crate) fn of_samples(calls: &[String], queries: &[String]) -> Self {
         Self { calls: Place::of(calls), queries: Place::of(queries) }
     }
 

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use super::declaration::Declaration;
 use super::inspection::Inspection;
 use super::splicing::splice;
-use super::wrapping::fields_named;
+use super::wrap::fields_named;
 
 const MARKER: u64 = 918_273_645;
 const SEEDS: u64 = 6_000;

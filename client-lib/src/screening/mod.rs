@@ -1,0 +1,19 @@
+//! Screens an input for plain secrets, without the network. `secret_fields` fetches the samples, and acts on the findings.
+
+mod declaration;
+mod inspection;
+mod memory;
+#[cfg(test)]
+mod mistakes_tests;
+mod policy;
+mod splicing;
+mod wrap;
+
+pub use declaration::Declaration;
+pub(crate) use inspection::{Finding, Inspection, is_plain};
+pub(crate) use memory::{SampleMemory, Samples};
+pub(crate) use policy::Policy;
+pub use policy::{Demand, check_unopened};
+pub(crate) use splicing::splice;
+pub(crate) use wrap::fields_named;
+pub use wrap::{Wrap, has_field, wrap_name};
