@@ -1,6 +1,5 @@
 //! Operations of governance: proposals, votes, and changes of replicas and clients.
 
-use conclave_application::Input;
 use conclave_config::ExitCode;
 use conclave_consensus::clients::client::client_core::Proven;
 use conclave_consensus::clients::frames::introduction::Introduction;
@@ -17,6 +16,7 @@ use std::time::{Duration, Instant};
 
 use crate::client::Client;
 use crate::error::ClientError;
+use crate::screening::check_unopened;
 
 /// The result of an operation of governance that was not denied.
 #[derive(Debug)]
@@ -92,7 +92,7 @@ impl Client {
         if let Operation::Propose { motion, .. } = operation
             && let Some((deploy, _)) = motion.deployment()
         {
-            self.check_input_of(Input::Setup, &deploy.setup).await?;
+            check_unopened(&deploy.setup)?;
         }
         self.order_governance(operation.encode(), !operation.is_read(), called).await
     }
@@ -107,7 +107,7 @@ impl Client {
     ) -> Result<Governed, GovernError> {
         let called = Instant::now();
         if let extended::Motion::Configure { setup, .. } = motion {
-            self.check_input_of(Input::Setup, setup).await?;
+            check_unopened(setup)?;
         }
         if !self.has_version_4().await
             && !self.overview().await?.configuration.has(ClusterVersion::FOURTH)

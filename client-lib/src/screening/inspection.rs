@@ -29,13 +29,13 @@ type Fields<'a> = [(String, &'a RawValue)];
 #[derive(Debug, Default)]
 pub(crate) struct Inspection<'d, 'a> {
     /// Whether the input is not JSON.
-    pub(crate) is_broken: bool,
+    is_broken: bool,
     /// The plain values in secret fields and in envelopes.
-    pub(crate) exposed: Vec<Finding<'d, 'a>>,
+    pub(super) exposed: Vec<Finding<'d, 'a>>,
     /// The values that are secrets if the input is malformed. Only the application's parser can tell.
-    pub(crate) suspects: Vec<Finding<'d, 'a>>,
+    suspects: Vec<Finding<'d, 'a>>,
     /// The path of the first envelope that is not in a secret field.
-    pub(crate) undeclared: Option<String>,
+    pub(super) undeclared: Option<String>,
     /// Whether the samples fail to account for some part of the input.
     pub(crate) has_unknown: bool,
 }
@@ -48,6 +48,20 @@ pub(crate) struct Finding<'d, 'a> {
     pub(crate) path: String,
     /// The declared field for which it stands; `None` for an envelope that is not declared.
     pub(crate) secret: Option<&'d str>,
+}
+
+/// The next step for an input, given its findings.
+pub(crate) enum Ruling<'i, 'd, 'a> {
+    Send,
+    /// It is not JSON, so it is withheld.
+    Broken,
+    /// It is withheld for this value.
+    Exposed(&'i Finding<'d, 'a>),
+    /// It is sent only if the application's parser accepts the copy, which has a dummy in place of each suspect value.
+    Ask {
+        suspect: &'i Finding<'d, 'a>,
+        copy: String,
+    },
 }
 
 /// The place that a value has in the samples.
@@ -86,12 +100,18 @@ impl<'d, 'a> Inspection<'d, 'a> {
         !self.is_broken && self.exposed.is_empty() && self.suspects.is_empty()
     }
 
-    /// The input with a dummy in place of each suspect value.
-    pub(crate) fn with_dummies(&self, json: &str) -> String {
-        splice(
-            json,
-            self.suspects.iter().map(|it| (it.value, dummy(it.value, DUMMY_DEPTH_MAX))).collect(),
-        )
+    /// Rules on the input that was inspected.
+    pub(crate) fn ruling(&self, json: &str) -> Ruling<'_, 'd, 'a> {
+        match (self.exposed.first(), self.suspects.first()) {
+            _ if self.is_broken => Ruling::Broken,
+            (Some(exposed), _) => Ruling::Exposed(exposed),
+            (None, Some(suspect)) => {
+                let dummies =
+                    self.suspects.iter().map(|it| (it.value, dummy(it.value, DUMMY_DEPTH_MAX)));
+                Ruling::Ask { suspect, copy: splice(json, dummies.collect()) }
+            }
+            (None, None) => Ruling::Send,
+        }
     }
 }
 
@@ -173,7 +193,7 @@ impl<'d, 'a> Walk<'d, 'a> {
             self.found.has_unknown |= below(index).is_none();
             self.path.push(index.to_string());
             self.visit(item, below(index));
-            if is_plain(item) {
+            if lacking.is_some() && is_plain(item) {
                 self.suspect(item, lacking);
             }
             self.path.pop();

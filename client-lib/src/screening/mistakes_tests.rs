@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 use super::declaration::Declaration;
-use super::inspection::Inspection;
+use super::inspection::{Inspection, Ruling};
 use super::splicing::splice;
 use super::wrap::fields_named;
 
@@ -206,13 +206,13 @@ fn spoiled(mut call: Value, mistake: Mistake, random: &mut StdRng) -> (String, S
 
 /// All that the client would send to the replicas for this input.
 fn sent(declaration: &Declaration, input: Input, json: &str) -> String {
-    let inspection = Inspection::of(declaration, input, json);
-    if inspection.is_broken || !inspection.exposed.is_empty() {
-        return String::new();
+    let is_accepted =
+        |copy: &str| input == Input::Call && serde_json::from_str::<Call>(copy).is_ok();
+    match Inspection::of(declaration, input, json).ruling(json) {
+        Ruling::Broken | Ruling::Exposed(_) => String::new(),
+        Ruling::Ask { copy, .. } if !is_accepted(&copy) => copy,
+        Ruling::Ask { .. } | Ruling::Send => json.to_owned(),
     }
-    let copy = inspection.with_dummies(json);
-    let is_accepted = input == Input::Call && serde_json::from_str::<Call>(&copy).is_ok();
-    if is_accepted { json.to_owned() } else { copy }
 }
 
 #[test]

@@ -10,7 +10,7 @@ mod splicing;
 mod wrap;
 
 pub use declaration::Declaration;
-pub(crate) use inspection::{Finding, Inspection, is_plain};
+pub(crate) use inspection::{Finding, Inspection, Ruling, is_plain};
 pub(crate) use memory::{SampleMemory, Samples};
 pub(crate) use policy::Policy;
 pub use policy::{Demand, check_unopened};

@@ -1,6 +1,5 @@
 //! Sealed values in the inputs of applications, and in the replies and events that pass them on.
 
-use conclave_application::Input;
 use conclave_consensus::clients::receipt::{AnyReceipt, InputDisclosure};
 use conclave_consensus::clients::sealing::inputs::{
     Wrapped, disclosure_of, envelopes_in, open_all, value_of,
@@ -13,6 +12,7 @@ use std::time::Instant;
 
 use crate::client::Client;
 use crate::error::ClientError;
+use crate::screening::check_unopened;
 
 /// The most envelopes that an error names.
 const LABELS_SHOWN_MAX: usize = 5;
@@ -69,17 +69,8 @@ impl Client {
     /// # Errors
     /// If it has a field `$opened`. [With readers](Self::with_sealed_for), also if it has no envelope, or one that others can read.
     pub async fn check_input(&self, json: &str) -> Result<(), ClientError> {
-        self.check_input_of(Input::Call, json).await
-    }
-
-    /// Only a call needs an envelope, so that one client can also query.
-    pub(crate) async fn check_input_of(&self, input: Input, json: &str) -> Result<(), ClientError> {
-        if input != Input::Call || self.sealed_for().is_none() {
-            return Ok(self
-                .seal_state()
-                .keyring
-                .read()
-                .check_outgoing(Outgoing::Input(json), None)?);
+        if self.sealed_for().is_none() {
+            return check_unopened(json);
         }
         Box::pin(async {
             let (called, envelopes) = (Instant::now(), envelopes_in(json.as_bytes()));

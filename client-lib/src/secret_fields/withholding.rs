@@ -13,12 +13,14 @@ use crate::applications::ApplicationError;
 use crate::client::Client;
 use crate::error::ClientError;
 use crate::screening::{
-    Declaration, Demand, Finding, Inspection, Samples, check_unopened, wrap_name,
+    Declaration, Demand, Finding, Inspection, Ruling, Samples, check_unopened, wrap_name,
 };
 use crate::text::printable_start;
 
 /// The most characters of the parser's words in an error.
 const EXPLANATION_CHARACTERS_MAX: usize = 300;
+
+const NOT_JSON: &str = "the input is not JSON, and may hold a secret";
 
 impl Client {
     /// The same client, which sends inputs as they are, **even with plain values in secret fields**. That gets a receipt for the
@@ -101,23 +103,22 @@ impl Client {
                 Found::Unknown(_) => return Err(unsent(Failure::Unknown)),
                 Found::Suspended(None) => return Err(unsent(Failure::Suspended)),
             };
-            let inspection = Inspection::of(&samples.declaration, input, json);
-            if !samples.declaration.has_secrets() || inspection.is_clear() {
+            if !samples.declaration.has_secrets() {
                 return Ok(None);
             }
-            if failure == Failure::Suspended {
-                return Err(unsent(failure));
-            }
-            let withheld =
-                |why| ApplicationError::withheld(failure, ClientError::withheld(why).to_string());
-            if let Some(why) = self.certain_reason(&inspection) {
-                return Err(withheld(why));
-            }
-            let (suspect, copy) = (&inspection.suspects[0], inspection.with_dummies(json));
-            match self.objection(application, input, copy, consistency, called).await? {
-                Some(words) => Err(withheld(self.suspicion(suspect, &words))),
-                None => Ok(Some(warning(suspect))),
-            }
+            let why = match Inspection::of(&samples.declaration, input, json).ruling(json) {
+                Ruling::Send => return Ok(None),
+                _ if failure == Failure::Suspended => return Err(unsent(failure)),
+                Ruling::Broken => NOT_JSON.to_owned(),
+                Ruling::Exposed(finding) => self.exposure(finding),
+                Ruling::Ask { suspect, copy } => {
+                    match self.objection(application, input, copy, consistency, called).await? {
+                        Some(words) => self.suspicion(suspect, &words),
+                        None => return Ok(Some(warning(suspect))),
+                    }
+                }
+            };
+            Err(ApplicationError::withheld(failure, ClientError::withheld(why).to_string()))
         })
         .await
     }
@@ -182,24 +183,22 @@ impl Client {
         if self.is_declared_public(&samples.declaration, json) {
             return Ok(());
         }
-        let why = self.certain_reason(&Inspection::of(&samples.declaration, input, json));
-        Err(why.map_or_else(|| Withheld::Unwrapped.into(), ClientError::withheld))
+        Err(match Inspection::of(&samples.declaration, input, json).ruling(json) {
+            Ruling::Broken => ClientError::withheld(NOT_JSON),
+            Ruling::Exposed(finding) => ClientError::withheld(self.exposure(finding)),
+            Ruling::Ask { .. } | Ruling::Send => Withheld::Unwrapped.into(),
+        })
     }
 
-    /// The reason to withhold an input, if that needs no word from the application's parser.
-    fn certain_reason(&self, inspection: &Inspection<'_, '_>) -> Option<String> {
-        if inspection.is_broken {
-            return Some("the input is not JSON, and may hold a secret".to_owned());
-        }
-        let Finding { path, secret, value } = inspection.exposed.first()?;
+    fn exposure(&self, Finding { path, secret, value }: &Finding<'_, '_>) -> String {
         let remedy = (self.policy.remedy)(wrap_name(secret.unwrap_or(path)));
-        Some(if value.get().starts_with('{') && value.get().contains("\"sealed\"") {
+        if value.get().starts_with('{') && value.get().contains("\"sealed\"") {
             format!(
                 "{path} is secret and holds no real envelope; write the plain value there, and {remedy}"
             )
         } else {
             format!("{path} is secret and has no envelope; {remedy}")
-        })
+        }
     }
 
     fn suspicion(&self, Finding { path, secret, value }: &Finding<'_, '_>, words: &str) -> String {
