@@ -83,6 +83,7 @@ fn router(current_run: CurrentRun) -> Router {
         .route("/metrics", get(metrics))
         .route("/status", get(status))
         .route(leadership::PATH, post(leadership::transfer))
+        .route(leadership::NAMED_PATH, post(leadership::transfer_to))
         .route(rejoin::PATH, post(rejoin::order))
         .route(snapshot::PATH, post(snapshot::save))
         .layer(map_response(|mut response: Response| async {

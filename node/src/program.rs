@@ -235,13 +235,12 @@ fn start(args: StartArgs) -> Result<(), CommandError> {
     let ended = match home.protocol {
         Protocol::Pbft => {
             let lost_journal = LostJournal::Rejoin(Pbft::rejoin_marker);
-            let start = EngineStart { lost_journal, hands_over: false, recover: recover_pbft };
+            let start = EngineStart { lost_journal, hands_over: true, recover: recover_pbft };
             server::run_following(args.home, home, version, &shutdown, start)
         }
         Protocol::Tendermint => {
             let lost_journal = LostJournal::Rejoin(Tendermint::rejoin_marker);
-            let start =
-                EngineStart { lost_journal, hands_over: false, recover: recover_tendermint };
+            let start = EngineStart { lost_journal, hands_over: true, recover: recover_tendermint };
             server::run_following(args.home, home, version, &shutdown, start)
         }
         Protocol::Raft => {

@@ -9,6 +9,7 @@
 pub use crate::agreement::evidence::Evidence;
 pub use crate::agreement::verifier::Verifier;
 
+use super::candidacy::{Candidacy, TransferRefusal};
 use super::links::Links;
 use super::lost_journals::{EchoOrder, EchoRefusal, EchoState};
 use crate::common::dispute::Dispute;
@@ -62,7 +63,8 @@ pub enum Input<M> {
     },
     /// Asks from which height on a linearizable read may run.
     Read(ReadToken),
-    /// This replica is about to stop: if it leads, it should hand leadership to another replica.
+    /// This replica is about to stop, or has taken [an order](Engine::order_transfer): if it leads, it should hand leadership to
+    /// another replica. Where replicas take turns, it finishes its height.
     TransferLeadership,
     /// The ledger executed the log up to this height. The result need not be durable yet.
     Executed(Sequence),
@@ -593,7 +595,7 @@ pub struct EngineStatus {
     pub proven: Sequence,
     /// Requests waiting to be ordered.
     pub pending: usize,
-    /// View changes since the start of the process.
+    /// View changes since the start of the process. With PBFT, a primary's hand-over does not count.
     pub view_changes: u64,
     /// The last time that this replica wanted to leave a view, and why. Not part of the encoding, which is that of the
     /// first release.
@@ -667,6 +669,24 @@ pub trait Engine: Send + fmt::Display {
     /// Why this replica does not echo.
     fn order_echo(&mut self, _order: &EchoOrder) -> Result<EchoState, EchoRefusal> {
         Err(EchoRefusal::Unsupported)
+    }
+
+    /// Takes the operator's order to let this replica lead, or any other. [`Input::TransferLeadership`] has to follow.
+    ///
+    /// # Errors
+    /// Why the lead stays here.
+    fn order_transfer(&mut self, to: Option<ReplicaId>) -> Result<(), TransferRefusal> {
+        to.map_or(Ok(()), |_| Err(TransferRefusal::Unsupported))
+    }
+
+    /// Whether the others still need this replica after [`Input::TransferLeadership`].
+    fn is_handing_over(&self) -> bool {
+        self.status().has_role(ReplicaRole::Leader)
+    }
+
+    /// This replica's claims as a leader, if its protocol has one. The caller shows them to the peers after each [`Input::Tick`].
+    fn candidacy(&self) -> Option<Candidacy> {
+        None
     }
 
     /// Decodes a peer's message and verifies the signatures of replicas in it; no other function turns a peer's bytes

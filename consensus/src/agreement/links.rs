@@ -1,5 +1,6 @@
 //! What an engine may know about its connections.
 
+use super::candidacy::Candidacy;
 use crate::common::in_flight::Payload;
 use crate::common::types::ReplicaId;
 
@@ -21,5 +22,15 @@ pub trait Links {
     /// The shortest round trip on the connection to this peer, which a liar can make as long as it likes; 0 if it is not known.
     fn round_trip_ms(&self, _peer: ReplicaId) -> u64 {
         0
+    }
+
+    /// Whether this peer has closed its last connection in order to stop, and has not connected since.
+    fn has_stopped(&self, _peer: ReplicaId) -> bool {
+        false
+    }
+
+    /// The last [`Engine::candidacy`](super::engine::Engine::candidacy) that came on the connection to this peer.
+    fn candidacy(&self, _peer: ReplicaId) -> Option<Candidacy> {
+        None
     }
 }

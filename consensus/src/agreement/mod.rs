@@ -4,6 +4,7 @@
 //! each effect until the records that it depends on are durable. The engines are [`pbft`] and [`tendermint`], which share
 //! [`byzantine`], and [`raft`]. All engines take their requests from [`requests`], and learn of their connections through
 //! [`links`], and `downlink` tells them a slow transfer from silence.
+//! `successors` decides by the peers' [`candidacy`] when a leader yields, and to whom.
 //! `checkpoint_lag` slows them down when checkpoints fall behind, and `marks` decides when they ask for one.
 //! [`installation`] decides when an engine that is far behind asks for a state. [`statements`] are what replicas sign, and
 //! [`evidence`] proves that a replica signed one that no correct replica signs. [`journaled`] reads what the journals of stopped
@@ -11,6 +12,7 @@
 //! signatures of clients.
 
 pub mod byzantine;
+pub mod candidacy;
 mod checked_bundles;
 mod checkpoint_lag;
 mod downlink;
@@ -27,5 +29,6 @@ pub mod replica;
 pub mod requests;
 mod round_trips;
 pub mod statements;
+mod successors;
 pub mod tendermint;
 mod verifier;

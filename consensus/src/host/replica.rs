@@ -3,6 +3,7 @@
 use super::leases::{LeaseNews, LeaseVoter};
 use super::notices::Notices;
 use super::{BackgroundTask, LedgerTask};
+use crate::agreement::candidacy::TransferRefusal;
 use crate::agreement::engine::{Effect, Engine, Input, Reject, Suspicion, To};
 use crate::agreement::links::Links;
 use crate::agreement::lost_journals::{EchoOrder, EchoRefusal, EchoState};
@@ -229,6 +230,16 @@ impl<E: Engine> ReplicaHost<E> {
     /// As [`Engine::order_echo`].
     pub fn order_echo(&mut self, order: &EchoOrder) -> Result<EchoState, EchoRefusal> {
         self.replica.engine_mut().order_echo(order)
+    }
+
+    /// Has the engine transfer the lead in the next step, to this replica or to any.
+    ///
+    /// # Errors
+    /// As [`Engine::order_transfer`].
+    pub fn order_transfer(&mut self, to: Option<ReplicaId>) -> Result<(), TransferRefusal> {
+        self.replica.engine_mut().order_transfer(to)?;
+        self.handle(ReplicaEvent::Input(Input::TransferLeadership));
+        Ok(())
     }
 
     /// Has the engine drop the waiting requests of these sessions. The caller does this after each step with a tick, when the

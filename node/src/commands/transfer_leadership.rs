@@ -1,8 +1,9 @@
 //! `conclave-node transfer-leadership`: makes another replica lead, for example before work on this one's machine.
 
 use super::{CommandError, own_replica};
-use crate::http::leadership::{PATH, Transfer};
+use crate::http::leadership::{NAMED_PATH, NamedTransfer, PATH, Transfer};
 use conclave_config::home::node_config::NodeHome;
+use conclave_consensus::common::types::ReplicaId;
 use std::io::Write as _;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -16,6 +17,9 @@ pub struct TransferLeadershipArgs {
     /// The home of the replica that leads, on the machine where it runs.
     #[arg(long, env = "CONCLAVE_HOME", value_name = "DIR")]
     home: PathBuf,
+    /// The id of the replica that should lead. It then stays for ten minutes, even if it is far from the others.
+    #[arg(long, value_name = "ID")]
+    to: Option<u16>,
 }
 
 /// Gives the order and prints who leads.
@@ -24,8 +28,13 @@ pub struct TransferLeadershipArgs {
 /// When the replica does not run, does not lead, or nobody takes over.
 pub fn run(args: TransferLeadershipArgs) -> Result<(), CommandError> {
     let home = NodeHome::load(&args.home)?;
-    let order = Transfer::new((), &home.key, &home.cluster);
-    let response = own_replica::post(&home, PATH, &order, PATIENCE)?;
+    let (key, cluster) = (&home.key, &home.cluster);
+    let response = match args.to.map(ReplicaId) {
+        Some(to) => {
+            own_replica::post(&home, NAMED_PATH, &NamedTransfer::new(to, key, cluster), PATIENCE)
+        }
+        None => own_replica::post(&home, PATH, &Transfer::new((), key, cluster), PATIENCE),
+    }?;
     writeln!(std::io::stdout().lock(), "{}", response.text())?;
     Ok(())
 }

@@ -2,65 +2,90 @@
 
 use super::order::Order;
 use super::{CurrentRun, Refused};
+use crate::runtime::Shared;
+use crate::runtime::leadership::Cause;
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use conclave_consensus::common::message::kind;
-use std::time::{Duration, Instant};
+use conclave_consensus::common::types::ReplicaId;
+use std::time::Duration;
 
 /// The path to which the order is posted.
 pub(crate) const PATH: &str = "/transfer-leadership";
 
-/// How long the leader waits for another one. With the default limits of the genesis a transfer takes less. If it
-/// fails, this replica goes on leading.
+/// The path of an order that names the successor. An earlier release refuses it, instead of letting any replica lead.
+pub(crate) const NAMED_PATH: &str = "/transfer-leadership/to";
+
+/// How long the leader waits for another one. With the default limits of the genesis a transfer takes less.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 /// The order to let another replica lead.
 pub(crate) type Transfer = Order<{ kind::TRANSFER_LEADERSHIP }>;
+
+/// The order to let this replica lead.
+pub(crate) type NamedTransfer = Order<{ kind::TRANSFER_LEADERSHIP }, ReplicaId>;
 
 pub(super) async fn transfer(
     State(current_run): State<CurrentRun>,
     Json(order): Json<Transfer>,
 ) -> Result<String, Refused> {
     let shared = current_run.get()?;
-    let refuse = |code, reason: String| Err((code, format!("{reason}\n")));
+    hand_over(&shared, order.check(&shared), None).await
+}
+
+pub(super) async fn transfer_to(
+    State(current_run): State<CurrentRun>,
+    Json(order): Json<NamedTransfer>,
+) -> Result<String, Refused> {
+    let shared = current_run.get()?;
+    hand_over(&shared, order.check(&shared), Some(order.details)).await
+}
+
+async fn hand_over(
+    shared: &Shared,
+    checked: Result<(), Refused>,
+    to: Option<ReplicaId>,
+) -> Result<String, Refused> {
+    let conflict = |reason: &str| Err((StatusCode::CONFLICT, format!("{reason}\n")));
+    if shared.protocol.rotates() {
+        return conflict(
+            "the replicas of this cluster propose in turn, so there is nothing to hand over",
+        );
+    }
     let Some(leadership) = &shared.leadership else {
-        let reason = if shared.protocol.rotates() {
-            "the replicas of this cluster propose in turn, so there is nothing to hand over"
-        } else {
-            "a primary of this cluster is replaced when it stops, and hands nothing over"
-        };
-        return refuse(StatusCode::CONFLICT, reason.to_owned());
+        return conflict("this replica hands nothing over");
     };
-    order.check(&shared)?;
+    checked?;
     match shared.leader() {
-        Some(leader) if leader == shared.replica => {}
-        Some(leader) => {
-            let reason = format!("replica {leader} leads, not this one");
-            return refuse(StatusCode::CONFLICT, reason);
-        }
-        None => return refuse(StatusCode::CONFLICT, "no replica leads".to_owned()),
+        Some(leader) if leader == shared.replica && to != Some(leader) => {}
+        Some(leader) if to == Some(leader) => return Ok(format!("replica {leader} leads\n")),
+        Some(leader) => return conflict(&format!("replica {leader} leads, not this one")),
+        None => return conflict("no replica leads"),
     }
     if shared.members.voters() == 1 {
-        let reason = "this replica is the only voter, so no other can lead";
-        return refuse(StatusCode::CONFLICT, reason.to_owned());
+        return conflict("this replica is the only voter, so no other can lead");
     }
     if let Some(reason) =
         shared.not_ready().filter(|_| shared.voters_up() < shared.members.quorum())
     {
-        return refuse(StatusCode::CONFLICT, format!("no other replica can be elected: {reason}"));
+        return conflict(&format!("no other replica can be elected: {reason}"));
     }
-    (leadership.transfer)();
-    let start = Instant::now();
-    while start.elapsed() < PATIENCE {
-        tokio::time::sleep(Duration::from_millis(5)).await;
-        if let Some(leader) = shared.leader().filter(|leader| *leader != shared.replica) {
-            return Ok(format!("replica {leader} leads\n"));
+    let outcome = leadership.hand_over(Cause::Transfer(to));
+    if let Ok(Ok(Err(refusal))) = tokio::time::timeout(PATIENCE, outcome).await {
+        return conflict(&refusal.to_string());
+    }
+    let reason = match (shared.successor(), to) {
+        (Some(leader), Some(to)) if leader != to => {
+            format!(
+                "replica {leader} has taken over in place of replica {to}; its operator can transfer the lead further"
+            )
         }
-    }
-    let reason = format!(
-        "no other replica took over within {} s: see whether a majority is up and has caught up",
-        PATIENCE.as_secs()
-    );
-    refuse(StatusCode::GATEWAY_TIMEOUT, reason)
+        (Some(leader), _) => return Ok(format!("replica {leader} leads\n")),
+        (None, _) => {
+            "no other replica has taken over: see whether a quorum is up and has caught up"
+                .to_owned()
+        }
+    };
+    Err((StatusCode::GATEWAY_TIMEOUT, format!("{reason}\n")))
 }

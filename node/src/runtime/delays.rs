@@ -23,6 +23,7 @@ pub(crate) struct Delays {
     pub(crate) slow_transfers: BTreeMap<ReplicaId, Transfer>,
     /// The peers for whose links batches have lately had to queue.
     pub(crate) saturated_links: BTreeMap<ReplicaId, Transfer>,
+    pub(crate) shortest_round_trip_ms: BTreeMap<ReplicaId, u64>,
 }
 
 impl Delays {

@@ -41,6 +41,7 @@ pub(crate) mod home_report;
 pub(crate) mod inbox;
 pub(crate) mod ingress;
 pub(crate) mod keeping_up;
+pub(crate) mod leadership;
 pub(crate) mod lease;
 pub(crate) mod ledger_report;
 pub(crate) mod members;
@@ -64,4 +65,5 @@ pub(crate) mod waiting_reads;
 pub(crate) mod watchdog;
 
 pub use failure::{Ended, Failure};
-pub use shared::{Leadership, Shared};
+pub use leadership::Leadership;
+pub use shared::Shared;

@@ -10,6 +10,7 @@ use super::echo_orders::EchoOrders;
 use super::executor_thread::Task;
 use super::inbox::{Inbox, Source};
 use super::keeping_up::{Due, KeepingUp};
+use super::leadership::Leadership;
 use super::lease::Lease;
 use super::members::Members;
 use super::own_proposals::OwnProposals;
@@ -74,6 +75,7 @@ pub(crate) struct ReplicaThread<E: Engine> {
     pub(crate) keeping_up: KeepingUp,
     pub clocks: Arc<Clocks>,
     pub echo_orders: Arc<EchoOrders>,
+    pub leadership: Option<Leadership>,
     pub lost_entries: Arc<Mutex<BTreeSet<ReplicaId>>>,
     /// Whether a ledger that differs halts this replica, and is not replaced.
     pub is_independent: bool,
@@ -151,6 +153,7 @@ impl<E: Engine + 'static> ReplicaThread<E> {
             self.host.observe_links(&self.mesh);
             self.host.compare_headers(&self.ledger);
             self.echo_orders.serve(|order| self.host.order_echo(order));
+            self.leadership.iter().for_each(|it| it.serve(&mut self.host));
         }
         let clock = self.lease.clock;
         self.host.step(tick.then_some(|| (clock.now_ms(), self.clocks.for_blocks())));
@@ -161,6 +164,7 @@ impl<E: Engine + 'static> ReplicaThread<E> {
         self.verify.publish(self.host.engine().decode_context());
         if tick {
             self.show_members();
+            self.mesh.show_candidacy(self.host.engine().candidacy());
         }
         self.carry_out();
     }
@@ -226,6 +230,7 @@ impl<E: Engine + 'static> ReplicaThread<E> {
         delays.learned_timeout_ms = self.host.engine().learned_timeout_ms();
         delays.slow_transfers = self.mesh.slow_transfers(timeout_ms, now);
         delays.saturated_links = self.mesh.saturated_links(now);
+        delays.shortest_round_trip_ms = self.mesh.shortest_round_trips_ms();
         self.metrics.stalled.set(gauge(delays.stalled.unwrap_or_default().as_secs()));
         self.metrics
             .timeout_factor

@@ -5,6 +5,7 @@ use super::delays::Delays;
 use super::echo_orders::EchoOrders;
 use super::failure::Failure;
 use super::home_report::HomeReport;
+use super::leadership::Leadership;
 use super::lease::Lease;
 use super::ledger_report::LedgerReport;
 use super::members::Members;
@@ -29,11 +30,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
-
-/// The means to make a running replica transfer its leadership.
-pub struct Leadership {
-    pub(crate) transfer: Box<dyn Fn() + Send + Sync>,
-}
 
 /// The state of a running node that operators, metrics and clients can see.
 pub struct Shared {
@@ -121,6 +117,12 @@ impl Shared {
     #[must_use]
     pub fn leader(&self) -> Option<ReplicaId> {
         self.status.lock().unwrap_or_else(PoisonError::into_inner).primary
+    }
+
+    /// The other replica that leads, once it has begun its view or term.
+    pub(crate) fn successor(&self) -> Option<ReplicaId> {
+        let EngineStatus { primary, normal, .. } = self.engine();
+        primary.filter(|leader| normal && *leader != self.replica)
     }
 
     /// The highest block that this replica knows to be decided.
@@ -316,6 +318,7 @@ impl Shared {
         details.learned_timeout_ms = delays.learned_timeout_ms;
         details.slow_transfers.clone_from(&delays.slow_transfers);
         details.saturated_links.clone_from(&delays.saturated_links);
+        details.shortest_round_trip_ms.clone_from(&delays.shortest_round_trip_ms);
         drop(delays);
         details.last_suspicion = self.engine().suspicion.map(|suspicion| LastSuspicion {
             reason: suspicion.reason.name().to_owned(),

@@ -143,7 +143,7 @@ impl LostJournal {
 pub struct EngineStart<E: Engine> {
     /// The treatment of a lost journal.
     pub lost_journal: LostJournal,
-    /// Whether a leader transfers its leadership before it stops.
+    /// Whether the replica hands over before it stops, and takes orders to transfer the lead.
     pub hands_over: bool,
     /// Recovers the engine from its journal and the ledger.
     pub recover: fn(Recovery) -> Recovered<E>,

@@ -4,9 +4,8 @@ use super::endpoints::{HandleCell, peer_limits, start_clients, start_mesh};
 use super::opening::Ports;
 use super::thread::Thread;
 use super::wiring::{
-    LedgerFacts, background, browse_thread, executor_thread, home_thread, ingress, leadership,
-    past_thread, replica_host, replica_thread, resume, share, start_journal, start_transfer,
-    status_thread,
+    LedgerFacts, background, browse_thread, executor_thread, home_thread, ingress, past_thread,
+    replica_host, replica_thread, resume, share, start_journal, start_transfer, status_thread,
 };
 use super::{Node, NodeError};
 use crate::journal::{Journal, JournalThread};
@@ -18,6 +17,7 @@ use crate::runtime::feeds::{FeedQueue, FeedThread};
 use crate::runtime::home::KnownMembers;
 use crate::runtime::home_queue::HomeHandle;
 use crate::runtime::inbox::{Inbox, Quota, Source, TURN_ITEMS};
+use crate::runtime::leadership::{Cause, Leadership};
 use crate::runtime::past::PastQueue;
 use crate::runtime::peer_directory::PeerDirectory;
 use crate::runtime::scans::{ScanQueue, ScanThread};
@@ -189,7 +189,7 @@ impl<M: Clone + Send + Sync + std::fmt::Debug + 'static> Threads<M> {
         let directory = Arc::new(PeerDirectory::new(sources, mesh.clone()));
         transfer.attach(mesh.clone());
         let (endpoint, traffic) = (HandleCell::new(), HandleCell::new());
-        let leadership = start.hands_over.then(|| leadership(&queues));
+        let leadership = start.hands_over.then(Leadership::new);
         let shared = share(node, leadership, facts, &status, &traffic, failure, budget);
         let status_queue = Arc::new(StatusQueue::default());
         let ingress = ingress(&verify, &replica_cell, &queues, &status_queue, &shared);
@@ -264,34 +264,35 @@ impl<M: Clone + Send + Sync + std::fmt::Debug + 'static> Threads<M> {
         })
     }
 
-    /// If this replica leads and its protocol can transfer the leadership, transfers it, so that no client has to wait
-    /// for an election. Then waits a moment for the replies to earlier requests.
+    /// Hands over, so that no client has to wait for a timeout. A leader then waits a moment for the replies to earlier requests.
     fn hand_over(&self, node: &Node) {
         let Some(leadership) = &self.shared.leadership else { return };
-        if self.shared.leader() != Some(node.id) || self.shared.members.voters() == 1 {
-            return;
-        }
-        (leadership.transfer)();
-        // If this replica stopped without a transfer, the others would elect another leader after about this time.
+        let leads = self.shared.leader() == Some(node.id)
+            && self.shared.members.voters() > 1
+            && !node.protocol.rotates();
+        let outcome = leadership.hand_over(Cause::Stop);
+        // If this replica stopped at once, the others would replace it after about this time.
         let limits = &self.shared.members.roster().configuration.limits;
-        let patience = Duration::from_millis(limits.view_change_timeout_ms);
-        let follows = || self.shared.leader().is_some_and(|leader| leader != node.id);
-        if wait_until(patience, follows) {
-            wait_until(REPLIES_MAX, || self.shared.pending() == 0);
-            tracing::info!(leader = ?self.shared.leader(), "another replica leads");
-        } else {
-            tracing::warn!("no other replica took over the leadership");
+        wait_until(Duration::from_millis(limits.view_change_timeout_ms), || !outcome.is_empty());
+        match self.shared.successor() {
+            _ if !leads => {}
+            Some(leader) => {
+                wait_until(REPLIES_MAX, || self.shared.pending() == 0);
+                tracing::info!(%leader, "another replica leads");
+            }
+            None => tracing::warn!("no other replica took over the leadership"),
         }
     }
 
     /// Stops the threads in the order in which work passes through them: first nothing new comes in, then the decided
     /// batches are executed.
-    pub(super) fn stop(self, node: &Node, clean: bool) -> Result<(), NodeError> {
+    pub(super) fn stop(mut self, node: &Node, clean: bool) -> Result<(), NodeError> {
+        self.shared.snapshots.close();
+        // This may take long, and after the hand-over the peers wait for the connections to close.
+        self.archive.take().map(Thread::end).transpose()?;
         if clean {
             self.hand_over(node);
         }
-        self.shared.snapshots.close();
-        self.archive.map(Thread::end).transpose()?;
         self.home.end()?;
         self.mesh.shutdown();
         self.clients.shutdown();

@@ -269,6 +269,7 @@ pub(super) fn replica_thread<E: Engine + 'static>(
         clocks: shared.clocks.clone(),
         lost_entries: shared.lost_entries.clone(),
         echo_orders: shared.echo_orders.clone(),
+        leadership: shared.leadership.clone(),
         ledger: executor.ledger.executor().reader(),
         is_independent: shared.is_independent,
         helped: false,
@@ -356,17 +357,6 @@ pub(super) fn start_journal<E: Engine + 'static>(
     let journal = JournalThread::spawn(journal, metrics, completion, abort)?;
     replica.set_journal(journal.help());
     Ok(journal)
-}
-
-/// Returns the means by which this replica, as leader, lets another one lead.
-pub(super) fn leadership<M: Send + 'static>(queues: &Queues<M>) -> Leadership {
-    let replica = queues.replica.clone();
-    let transfer = move || {
-        let order = ReplicaEvent::Input(Input::TransferLeadership);
-        // The queue refuses this only when the process is stopping.
-        let _ = replica.push(Source::Internal, 0, order);
-    };
-    Leadership { transfer: Box::new(transfer) }
 }
 
 /// The facts of the ledger with which a run begins.

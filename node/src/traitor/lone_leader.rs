@@ -4,6 +4,7 @@
 //! safe. Raft has no defence against that, since it assumes that no replica lies.
 
 use crate::server::{EngineStart, LostJournal, Recovered, Recovery};
+use conclave_consensus::agreement::candidacy::{Candidacy, TransferRefusal};
 use conclave_consensus::agreement::engine::{
     Committed, DecodeContext, Effect, Engine, EngineStatus, HeaderLookup, Input, Record, Reject,
     SlotStep, ViewStep,
@@ -80,6 +81,18 @@ impl Engine for LoneLeader {
 
     fn compare_headers(&mut self, header_at: &HeaderLookup<'_>) {
         self.raft.compare_headers(header_at);
+    }
+
+    fn order_transfer(&mut self, to: Option<ReplicaId>) -> Result<(), TransferRefusal> {
+        self.raft.order_transfer(to)
+    }
+
+    fn is_handing_over(&self) -> bool {
+        self.raft.is_handing_over()
+    }
+
+    fn candidacy(&self) -> Option<Candidacy> {
+        self.raft.candidacy()
     }
 
     fn abandon_session(&mut self, client: ClientId, session: SessionId) {

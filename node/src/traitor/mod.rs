@@ -24,6 +24,7 @@ use self::stale_ledger::StaleLedger;
 use crate::runtime::feeds::TAMPER;
 use crate::server::{EngineStart, LostJournal, Recovered, Recovery};
 use conclave_consensus::agreement::byzantine::rejoin_marker;
+use conclave_consensus::agreement::candidacy::{Candidacy, TransferRefusal};
 use conclave_consensus::agreement::engine::{
     After, Committed, DecodeContext, Effect, Engine, EngineStatus, HeaderLookup, Input, Record,
     Reject, SlotStep, To, ViewStep,
@@ -273,6 +274,18 @@ impl<E: Honest> Engine for Traitor<E> {
 
     fn compare_headers(&mut self, header_at: &HeaderLookup<'_>) {
         self.honest.compare_headers(header_at);
+    }
+
+    fn order_transfer(&mut self, to: Option<ReplicaId>) -> Result<(), TransferRefusal> {
+        self.honest.order_transfer(to)
+    }
+
+    fn is_handing_over(&self) -> bool {
+        self.honest.is_handing_over()
+    }
+
+    fn candidacy(&self) -> Option<Candidacy> {
+        self.honest.candidacy()
     }
 
     fn abandon_session(&mut self, client: ClientId, session: SessionId) {

@@ -32,6 +32,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use conclave_config::dial::Resolver;
+use conclave_consensus::agreement::candidacy::Candidacy;
 use conclave_consensus::agreement::engine::{Engine, To};
 use conclave_consensus::agreement::links::Links;
 use conclave_consensus::clients::frames::client_wire::Transfer;
@@ -54,6 +55,7 @@ use super::{
     TransportThread,
 };
 
+mod candidacy;
 mod clock;
 mod connect;
 mod connection;
@@ -150,6 +152,8 @@ struct Mesh {
     clock_window_ms: AtomicU64,
     /// The members file that is served to peers.
     members_file: RwLock<Bytes>,
+    /// This replica's claims as a leader.
+    candidacy: Mutex<Option<Candidacy>>,
     stop: watch::Sender<bool>,
 }
 
@@ -166,6 +170,8 @@ struct Member {
     pools: [Pools; 3],
     clock: clock::ClockDifference,
     live: Mutex<Option<Live>>,
+    /// See [`Links::has_stopped`].
+    has_stopped: AtomicBool,
     signs: Mutex<identities::Signs>,
 }
 
@@ -179,6 +185,7 @@ struct Live {
     lanes: [Arc<Lane>; 3],
     in_flight: InFlight,
     transfers: transfers::Transfers,
+    candidacy: candidacy::Heard,
     /// False once this connection is replaced or gone: then its readers deliver nothing more.
     current: Arc<AtomicBool>,
 }
@@ -226,6 +233,7 @@ impl PeerMesh {
             required: RwLock::default(),
             clock_window_ms: AtomicU64::new(limits.clock_window_ms),
             members_file: RwLock::default(),
+            candidacy: Mutex::default(),
             stop: watch::Sender::new(false),
         });
         let handle = PeerMeshHandle(mesh);
@@ -449,6 +457,11 @@ impl PeerMeshHandle {
         self.of_each(|live| live.transfers.saturation(now))
     }
 
+    /// The shortest round trip on each connection.
+    pub(crate) fn shortest_round_trips_ms(&self) -> BTreeMap<ReplicaId, u64> {
+        self.of_each(|live| Some(live.transfers.round_trip_ms()))
+    }
+
     fn of_each<T>(&self, figure: impl Fn(&Live) -> Option<T>) -> BTreeMap<ReplicaId, T> {
         let members = self.0.members.read();
         members
@@ -479,6 +492,14 @@ impl Links for PeerMeshHandle {
 
     fn round_trip_ms(&self, peer: ReplicaId) -> u64 {
         self.of_peer(peer, |live| live.transfers.round_trip_ms())
+    }
+
+    fn has_stopped(&self, peer: ReplicaId) -> bool {
+        self.0.members.read().get(&peer).is_some_and(|it| it.has_stopped.load(Ordering::Relaxed))
+    }
+
+    fn candidacy(&self, peer: ReplicaId) -> Option<Candidacy> {
+        self.of_peer(peer, |live| *live.candidacy.lock())
     }
 }
 
@@ -523,6 +544,7 @@ impl Member {
             pools,
             clock: Default::default(),
             live: Mutex::default(),
+            has_stopped: AtomicBool::new(false),
             signs: Mutex::default(),
         }
     }

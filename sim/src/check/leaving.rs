@@ -1,6 +1,7 @@
 //! Leaving a view takes a quorum: a correct replica sends VIEW-CHANGE(v+1) only because a quorum suspects v, because f+1
 //! others are above v already, or because the change to v took too long and a quorum had asked for that (OSDI'99 §4.5.2).
-//! Otherwise f liars could move correct replicas from view to view, or one of them away from all others.
+//! Otherwise f liars could move correct replicas from view to view, or one of them away from all others. Only a primary may leave
+//! its own view alone, and its stop counts as its SUSPECT.
 //!
 //! The check does not see the messages of liars, and counts them as if they had asked for every view.
 
@@ -16,6 +17,10 @@ pub(super) struct Leaving {
     suspects: BTreeMap<(Epoch, View), BTreeSet<u16>>,
     /// The highest view that each replica asked for, by epoch.
     changes: BTreeMap<(Epoch, u16), View>,
+    /// A view of each epoch with its primary, from which the others follow.
+    primaries: BTreeMap<Epoch, (u64, ReplicaId)>,
+    /// The replicas whose peers may have seen them stop.
+    stopped: BTreeSet<u16>,
 }
 
 impl Leaving {
@@ -27,16 +32,29 @@ impl Leaving {
         asked.filter(|id| roles.epochs.voters(epoch).key(ReplicaId(*id)).is_some()).collect()
     }
 
+    fn primary(&self, epoch: Epoch, view: View, roles: &Roles) -> Option<u16> {
+        let ((known, primary), members) =
+            (self.primaries.get(&epoch)?, roles.epochs.voters(epoch).members());
+        let (place, n) = (members.iter().position(|it| it.id == *primary)?, members.len() as u64);
+        Some(members[((place as u64 + view.0 % n + n - known % n) % n) as usize].id.0)
+    }
+
     fn judge(&self, replica: u16, epoch: Epoch, view: View, roles: &Roles) -> Result<(), String> {
         let left = View(view.0.saturating_sub(1));
         let above = self.asked(epoch, view, roles);
         let mut suspecting = above.clone();
         suspecting.extend(self.suspects.get(&(epoch, left)).into_iter().flatten());
         suspecting.insert(replica);
+        let primary = self.primary(epoch, left, roles);
+        suspecting.extend(primary.filter(|it| self.stopped.contains(it)));
         let mut waited = self.asked(epoch, left, roles);
         waited.insert(replica);
         let (quorum, f_plus_one) = (roles.epochs.quorum(epoch), roles.epochs.f(epoch) + 1);
-        if suspecting.len() >= quorum || above.len() >= f_plus_one || waited.len() >= quorum {
+        if primary == Some(replica)
+            || suspecting.len() >= quorum
+            || above.len() >= f_plus_one
+            || waited.len() >= quorum
+        {
             return Ok(());
         }
         Err(format!("r{replica} leaves view {left} of epoch {epoch} though only {suspecting:?} do"))
@@ -66,6 +84,10 @@ impl Check for Leaving {
                 }
                 self.changes.insert((epoch, *replica), view);
             }
+            Fact::Stepped { status, .. } => {
+                self.primaries.extend(status.primary.map(|it| (status.epoch, (status.view, it))));
+            }
+            Fact::Stopping { replica } => _ = self.stopped.insert(*replica),
             _ => {}
         }
         Ok(())

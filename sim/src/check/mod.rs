@@ -103,6 +103,8 @@ use std::sync::Arc;
 pub enum Fact<'a> {
     /// A process started.
     Started { replica: u16, boot: u64 },
+    /// A process is about to stop, and its peers will notice.
+    Stopping { replica: u16 },
     /// A process took a step.
     Stepped {
         replica: u16,

@@ -40,6 +40,9 @@ impl Mark {
 /// All marks, as a test compares them with the sources.
 pub const MARKS: &[Mark] = &[
     required("NEW-VIEW built", "View change"),
+    required("a primary hands over", "View change"),
+    rare("a primary passes its turn on", "View change"),
+    rare("a far primary yields", "View change"),
     required("a vote in a VIEW-CHANGE was checked before", "View change"),
     required("NEW-VIEW waits for a batch that O names", "View change"),
     rare("O of NEW-VIEW does not follow from V", "View change"),
@@ -285,6 +288,8 @@ pub const MARKS: &[Mark] = &[
     required("a replica without consent does not vote for a switch", "Members"),
     required("a replica without consent halts at the end of the epoch", "Members"),
     raft("a leader hands over before a change that it cannot order"),
+    rare("a far leader yields", RAFT),
+    tendermint("a proposer that has stopped is absent"),
     raft("a follower takes no switch without its operator's consent"),
     raft("a change of voters is overwritten"),
     raft("a replica learns from the list of replicas that it was removed"),

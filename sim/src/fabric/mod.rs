@@ -22,6 +22,7 @@ use crate::fabric::old_frames::OldFrames;
 use crate::fabric::trace::Trace;
 use crate::fabric::uplinks::Uplinks;
 use crate::world::backups::Backups;
+use conclave_consensus::agreement::candidacy::Candidacy;
 use conclave_consensus::clients::receipt::Receipt;
 use conclave_consensus::common::in_flight::Transmission;
 use conclave_consensus::common::membership::Genesis;
@@ -311,8 +312,16 @@ pub struct Fabric {
     pub large_frames: u64,
     /// The liars that send a frame which never ends, each with its bytes in a millisecond.
     pub junk: BTreeMap<u16, u64>,
-    /// The round-trip time that connections between replicas report.
+    /// The round-trip time that connections between replicas report, if their ends were not moved apart.
     pub round_trip_ms: u64,
+    /// A liar that makes its connections seem long, and claims to be near its quorum.
+    pub feigns_distance: Option<u16>,
+    /// The candidacy that each replica shows.
+    pub candidacies: BTreeMap<u16, Candidacy>,
+    /// Whether liars nominate successors.
+    pub liars_nominate: bool,
+    /// The replicas whose peers notice that they stop.
+    pub stopping: BTreeSet<u16>,
     /// Copies of frames between replicas, if a story delivers them again.
     pub old_frames: OldFrames,
     /// The snapshots that operators have saved.
@@ -374,6 +383,10 @@ impl Fabric {
             large_frames: 0,
             junk: BTreeMap::new(),
             round_trip_ms: 0,
+            feigns_distance: None,
+            candidacies: BTreeMap::new(),
+            liars_nominate: false,
+            stopping: BTreeSet::new(),
             old_frames: OldFrames::default(),
             trace: Trace::default(),
             checks,
@@ -423,6 +436,17 @@ impl Fabric {
     pub fn run_newest(&mut self, id: u16) -> bool {
         let newest = WireProtocol::Peer.newest();
         std::mem::replace(&mut self.versions[usize::from(id)], newest) != newest
+    }
+
+    /// Lets a replica run the first release.
+    pub fn run_first(&mut self, id: u16) {
+        self.versions[usize::from(id)] = WireProtocol::Peer.first();
+    }
+
+    /// Whether a replica runs the newest release.
+    #[must_use]
+    pub fn runs_newest(&self, id: u16) -> bool {
+        self.versions[usize::from(id)] == WireProtocol::Peer.newest()
     }
 
     /// The connection of the operators, which follows those of the clients. No partition cuts it.

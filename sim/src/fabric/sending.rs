@@ -8,6 +8,9 @@ use conclave_consensus::common::size::LARGE_BYTES;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+/// The round trip that a liar adds to its connections.
+const FEIGNED_MS: u64 = 500;
+
 impl Fabric {
     /// Gives each host an uplink of this bandwidth. Without one, frames of any size leave at once.
     pub fn limit_bandwidth(&mut self, bytes_per_ms: u64) {
@@ -110,7 +113,9 @@ impl Fabric {
         let end = End::from(id);
         if runs {
             self.down.remove(&end);
+            self.stopping.remove(&id);
         } else {
+            self.candidacies.remove(&id);
             self.down.insert(end);
             self.withheld.entry(end).and_modify(Vec::clear);
             self.uplinks.iter_mut().for_each(|it| it.close(|from, to| from == end || to == end));
@@ -123,6 +128,21 @@ impl Fabric {
         let (from, to) = (End::from(one), End::from(other));
         let is_cut = self.links.is_cut(from, to) || self.links.is_cut(to, from);
         !is_cut && !self.down.contains(&to) && self.links.are_connected(one, other)
+    }
+
+    /// Whether this peer has stopped, and its connection has told the replica `id` so.
+    #[must_use]
+    pub fn has_stopped(&self, peer: u16, id: u16) -> bool {
+        let (from, to) = (End::from(peer), End::from(id));
+        self.stopping.contains(&peer) && self.down.contains(&from) && !self.links.is_cut(from, to)
+    }
+
+    /// The shortest round trip that the connection of the replica `id` to this peer reports.
+    #[must_use]
+    pub fn round_trip_to(&self, id: u16, peer: u16) -> u64 {
+        let added = self.links.far.get(&(id.into(), peer.into())).map_or(0, |by| 2 * by / 1000);
+        let feigned = if self.feigns_distance == Some(peer) { FEIGNED_MS } else { 0 };
+        self.round_trip_ms + added + feigned
     }
 
     /// From now on this replica acknowledges nothing that it receives.

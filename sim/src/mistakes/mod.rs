@@ -9,6 +9,7 @@ mod bundles;
 mod collusion;
 mod coordination;
 mod disputes;
+mod hand_overs;
 mod headers;
 mod lost_journals;
 mod members;
@@ -246,6 +247,7 @@ pub fn all() -> impl Iterator<Item = &'static Mistake> {
         .chain(modules::ALL)
         .chain(slow_links::ALL)
         .chain(unequal::ALL)
+        .chain(hand_overs::ALL)
         .chain(tendermint::ALL)
         .chain(unaided::ALL)
         .chain(seals::ALL)

@@ -9,7 +9,7 @@ use crate::world::unequal::{
 };
 use conclave_config::Protocol;
 
-const fn of(unequal: Unequal) -> Shape {
+pub(super) const fn of(unequal: Unequal) -> Shape {
     Shape { unequal: Some(unequal), ..SEED }
 }
 

@@ -152,6 +152,9 @@ impl<E: Simulated> Node<E> {
         let lease_until_ms = process.replica.engine().lease_until_ms();
         let before_ms = std::mem::replace(&mut process.lease_until_ms, lease_until_ms);
         self.show(fabric);
+        if tick_due {
+            self.show_candidacy(fabric);
+        }
         if before_ms != lease_until_ms {
             self.leased(fabric);
         }

@@ -1,6 +1,7 @@
 //! The connections of a simulated process to its peers, as its engine sees them.
 
 use crate::fabric::Fabric;
+use conclave_consensus::agreement::candidacy::Candidacy;
 use conclave_consensus::agreement::links::Links;
 use conclave_consensus::common::in_flight::{InFlight, Payload};
 use conclave_consensus::common::types::ReplicaId;
@@ -16,6 +17,8 @@ struct PeerLink {
     in_flight: InFlight,
     arriving_bytes: u64,
     round_trip_ms: u64,
+    candidacy: Option<Candidacy>,
+    has_stopped: bool,
     /// When the last keep-alive came, in microseconds; `None` without a connection.
     heard_at: Option<u64>,
 }
@@ -35,8 +38,14 @@ impl PeerLinks {
         for (peer, link) in (0..).zip(&mut self.0) {
             let heard_at = fabric.reach_each_other(id, peer).then_some(fabric.now);
             link.arriving_bytes = heard_at.map_or(0, |_| fabric.arriving_bytes(peer, id));
-            link.round_trip_ms = fabric.round_trip_ms;
-            link.heard_at = heard_at.or(link.heard_at).filter(|at| fabric.now < at + idle);
+            link.round_trip_ms = fabric.round_trip_to(id, peer);
+            link.has_stopped |= link.heard_at.is_some() && fabric.has_stopped(peer, id);
+            if heard_at.is_some() {
+                (link.candidacy, link.has_stopped) =
+                    (fabric.candidacies.get(&peer).copied(), false);
+            }
+            let is_open = |at: &u64| fabric.now < at + idle && !link.has_stopped;
+            link.heard_at = heard_at.or(link.heard_at).filter(is_open);
         }
     }
 }
@@ -52,6 +61,14 @@ impl Links for PeerLinks {
 
     fn round_trip_ms(&self, peer: ReplicaId) -> u64 {
         self.0.get(usize::from(peer.0)).map_or(0, |link| link.round_trip_ms)
+    }
+
+    fn has_stopped(&self, peer: ReplicaId) -> bool {
+        self.0.get(usize::from(peer.0)).is_some_and(|link| link.has_stopped)
+    }
+
+    fn candidacy(&self, peer: ReplicaId) -> Option<Candidacy> {
+        self.0.get(usize::from(peer.0))?.candidacy
     }
 
     fn is_in_flight(&self, peer: ReplicaId, payload: &Payload) -> bool {

@@ -6,6 +6,7 @@
 //! inboxes and wake-ups, so that the seed decides in which order threads run.
 
 mod archive;
+mod candidacy;
 pub mod disk;
 pub(crate) mod effects;
 pub(crate) mod feeds;
@@ -376,6 +377,13 @@ impl<E: Simulated> Node<E> {
     /// Asks the replica to let another one lead, if it leads.
     pub fn transfer_leadership(&mut self, fabric: &mut Fabric) {
         self.queue(fabric, ReplicaEvent::Input(Input::TransferLeadership));
+    }
+
+    /// Gives the replica its operator's order to transfer the lead. It may refuse.
+    pub fn order_transfer(&mut self, fabric: &mut Fabric, to: Option<ReplicaId>) {
+        if self.process.as_mut().is_some_and(|it| it.replica.order_transfer(to).is_ok()) {
+            self.step(fabric, false);
+        }
     }
 
     /// Fills its disks until then, microseconds, or makes room on them.

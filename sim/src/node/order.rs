@@ -4,6 +4,7 @@
 //! on the disk. They leave in the order in which they were emitted, so that a queue of counts is enough for the check.
 //! The code under test is [`Replica`](conclave_consensus::agreement::replica::Replica), which the node uses too.
 
+use conclave_consensus::agreement::candidacy::{Candidacy, TransferRefusal};
 use conclave_consensus::agreement::engine::{
     After, Committed, DecodeContext, Effect, Engine, EngineStatus, HeaderLookup, Input, Record,
     Reject, SlotStep, ViewStep,
@@ -124,6 +125,18 @@ impl<E: Engine> Engine for Counted<E> {
 
     fn order_echo(&mut self, order: &EchoOrder) -> Result<EchoState, EchoRefusal> {
         self.engine.order_echo(order)
+    }
+
+    fn order_transfer(&mut self, to: Option<ReplicaId>) -> Result<(), TransferRefusal> {
+        self.engine.order_transfer(to)
+    }
+
+    fn is_handing_over(&self) -> bool {
+        self.engine.is_handing_over()
+    }
+
+    fn candidacy(&self) -> Option<Candidacy> {
+        self.engine.candidacy()
     }
 
     fn abandon_session(&mut self, client: ClientId, session: SessionId) {

@@ -18,6 +18,12 @@ pub enum Fault {
     BlackoutAfter { boundary: u64 },
     /// The leader is asked to let another replica lead.
     TransferLeadership,
+    /// The leader's operator transfers the lead to the replica at this place after it, or to any.
+    Transfer { place: Option<u16> },
+    /// The replica hands over if its release can, and its peers will notice that it stops.
+    PrepareStop { id: u16 },
+    /// The leader is further from all others for good, by microseconds.
+    MoveLeader { by: u64 },
     /// The power of the leader fails after this many boundaries.
     CrashLeader { boundary: u64, down: u64 },
     /// The replicas at these places after the leader are cut off from the others, in both directions.
@@ -95,6 +101,7 @@ impl Fault {
             Self::Crash { id, .. }
             | Self::TornLedger { id, .. }
             | Self::Stop { id, .. }
+            | Self::PrepareStop { id }
             | Self::Pause { id, .. }
             | Self::Clock { id, .. }
             | Self::SlowDisk { id, .. }

@@ -9,6 +9,7 @@ mod crashes;
 mod everyday;
 mod faults;
 mod features;
+mod hand_overs;
 mod independence;
 mod kind;
 pub mod long;
@@ -74,6 +75,8 @@ pub struct Plan {
     pub unequal: Option<Unequal>,
     /// The replicas that are independent.
     pub independent: Vec<u16>,
+    /// Whether leaders hand over among the other faults, and liars nominate successors.
+    pub has_hand_overs: bool,
     /// Decides which starts a crash or a stop follows at once, in a run with such bursts.
     pub bursts: Option<Random>,
     /// The loss of more journals than replicas may fail, if the run has one.
@@ -160,6 +163,7 @@ impl Plan {
         if options.lost_journals {
             lost_journals::add(&mut plan);
         }
+        hand_overs::add(&mut plan);
         plan
     }
 
@@ -259,6 +263,7 @@ impl Plan {
             bandwidth: None,
             unequal: None,
             independent: Vec::new(),
+            has_hand_overs: false,
             bursts: None,
             lost_journals: None,
             limits,
@@ -471,6 +476,6 @@ mod tests {
                 seen.insert(name.split([' ', '(']).next().unwrap().to_owned());
             }
         }
-        assert_eq!(seen.len(), 22, "{seen:?}");
+        assert_eq!(seen.len(), 25, "{seen:?}");
     }
 }

@@ -28,6 +28,12 @@ const WRITTEN_BYTES: u64 = 50_000;
 const LEAVES: u64 = 2 * SECOND;
 pub(crate) const RETURNS: u64 = 22 * SECOND;
 
+/// By then a cluster has its first leader.
+pub(crate) const SETTLED: u64 = 8 * SECOND;
+
+/// The time from a far replica to the others.
+pub(crate) const OVERSEAS: u64 = 100_000;
+
 /// The situation of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Unequal {
@@ -51,6 +57,18 @@ pub enum Unequal {
     Far,
     /// PBFT's primary sends a frame that never ends, and lets only one other replica execute
     OneReplyShort,
+    /// One member after the other is stopped and started
+    RollingRestart,
+    /// The same, and none hands over, as with release 0.7
+    OldRestart,
+    /// The leader's operator names the last in turn as its successor; with PBFT the first has crashed
+    Transfer,
+    /// The leader is far from the others and from the client
+    FarLeader,
+    /// The same, but an operator has named that leader
+    NamedLeader,
+    /// One backup is far from the primary, and the next in turn feigns to be
+    FeignedDistance,
 }
 
 impl Unequal {
@@ -58,12 +76,26 @@ impl Unequal {
     #[must_use]
     pub fn occurs_with(self, protocol: Protocol) -> bool {
         match self {
-            Self::OneReplyShort => protocol == Protocol::Pbft,
+            Self::OneReplyShort | Self::OldRestart | Self::FeignedDistance => {
+                protocol == Protocol::Pbft
+            }
+            Self::Transfer | Self::FarLeader | Self::NamedLeader => !protocol.rotates(),
             Self::SlowPeer | Self::Drip | Self::Junk | Self::Needed | Self::Far => {
                 protocol != Protocol::Raft
             }
             _ => true,
         }
+    }
+
+    /// Whether it is about who leads. All replicas then run the newest release, unless the situation says otherwise.
+    pub(crate) fn is_of_leaders(self) -> bool {
+        use Unequal::{
+            FarLeader, FeignedDistance, NamedLeader, OldRestart, RollingRestart, Transfer,
+        };
+        matches!(
+            self,
+            RollingRestart | OldRestart | Transfer | FarLeader | NamedLeader | FeignedDistance
+        )
     }
 }
 
@@ -86,16 +118,6 @@ pub(super) fn draw(seed: u64, unequal: Unequal, given: &Options) -> Plan {
 }
 
 fn add_load(plan: &mut Plan, unequal: Unequal, random: &mut Random) {
-    let steady = |requests, pause, outstanding, value_bytes| Habit {
-        requests,
-        outstanding,
-        pause: (pause, pause),
-        keys: 1 << 20,
-        life: u64::MAX,
-        quorum_reads: false,
-        stale_reads: false,
-        load: Load { value_bytes, ..Load::default() },
-    };
     let absence = (LEAVES, Fault::Stop { id: plan.n - 1, down: RETURNS - LEAVES });
     match unequal {
         Unequal::Clients | Unequal::Calls => {
@@ -140,6 +162,26 @@ fn add_load(plan: &mut Plan, unequal: Unequal, random: &mut Random) {
             (plan.heal_at, plan.tick) = (15 * SECOND, 20_000);
             plan.clients = vec![steady(20, random.between(400, 600) * 1_000, 8, 0)];
         }
+        Unequal::RollingRestart | Unequal::OldRestart => restart_in_turn(plan, random),
+        Unequal::Transfer => {
+            if plan.protocol == Protocol::Pbft {
+                plan.faults
+                    .push((SECOND, Fault::Crash { id: 1, boundary: None, down: 20 * SECOND }));
+            }
+            plan.faults.push((SETTLED + SECOND, Fault::Transfer { place: Some(plan.n - 1) }));
+            plan.heal_at = SETTLED + 5 * SECOND;
+            plan.clients = vec![steady(plan.heal_at / 100_000, 100_000, 4, 0)];
+        }
+        Unequal::FarLeader | Unequal::NamedLeader | Unequal::FeignedDistance => {
+            if unequal == Unequal::NamedLeader {
+                plan.faults.push((SETTLED - SECOND, Fault::Transfer { place: Some(2) }));
+            }
+            if unequal != Unequal::FeignedDistance {
+                plan.faults.push((SETTLED, Fault::MoveLeader { by: OVERSEAS }));
+            }
+            (plan.heal_at, plan.tick) = (SETTLED + 50 * SECOND, 20_000);
+            plan.clients = vec![steady(2 * plan.heal_at / SECOND, SECOND / 2, 4, 0)];
+        }
         Unequal::Pauses => {
             let length = random.between(3 * SECOND, 4 * SECOND);
             let pause = |turn| {
@@ -149,5 +191,31 @@ fn add_load(plan: &mut Plan, unequal: Unequal, random: &mut Random) {
             (plan.heal_at, plan.tick) = (7 * length + 15 * SECOND, 20_000);
             plan.clients = vec![steady(12 * length / SECOND, SECOND / 2, 12, 0)];
         }
+    }
+}
+
+fn restart_in_turn(plan: &mut Plan, random: &mut Random) {
+    // Some clusters are idle during most stops.
+    let pause = *random.pick(&[20_000, 200_000, 3 * SECOND]);
+    for id in 0..plan.n {
+        let at = SETTLED + u64::from(id) * 4 * SECOND + random.below(SECOND);
+        plan.faults.push((at, Fault::PrepareStop { id }));
+        plan.faults.push((at + SECOND / 20, Fault::Stop { id, down: SECOND }));
+    }
+    plan.heal_at = SETTLED + u64::from(plan.n + 1) * 4 * SECOND;
+    plan.clients = vec![steady(plan.heal_at / pause, pause, 4, 0)];
+}
+
+/// A client that writes at a fixed pace.
+fn steady(requests: u64, pause: u64, outstanding: usize, value_bytes: usize) -> Habit {
+    Habit {
+        requests,
+        outstanding,
+        pause: (pause, pause),
+        keys: 1 << 20,
+        life: u64::MAX,
+        quorum_reads: false,
+        stale_reads: false,
+        load: Load { value_bytes, ..Load::default() },
     }
 }

@@ -159,6 +159,8 @@ pub struct World<E: Simulated = Pbft> {
     had_lease: bool,
     /// The last term whose leader was asked to hand over, and so gave up its lease.
     handed_over: Option<u64>,
+    /// The successor that an operator has last named.
+    named: Option<u16>,
     done: bool,
 }
 
@@ -195,12 +197,13 @@ impl<E: Simulated> World<E> {
         };
         let mut fabric = Fabric::new(genesis, connections, random.fork(), Checks::all(roles));
         fabric.links.conditions = conditions;
-        fabric.application = plan.application;
+        (fabric.application, fabric.liars_nominate) = (plan.application, plan.has_hand_overs);
         plan.bandwidth.inspect(|it| fabric.limit_bandwidth(it.bytes_per_ms));
         fabric.backups = Backups::of(plan.seed, plan.story.is_none());
         // The first releases have neither Tendermint nor independent replicas.
         let needs_newest = E::PROTOCOL.rotates() || !plan.independent.is_empty();
-        if plan.members.is_none() && slow.is_none() && !needs_newest {
+        let is_of_leaders = plan.unequal.is_some_and(Unequal::is_of_leaders);
+        if plan.members.is_none() && slow.is_none() && !needs_newest && !is_of_leaders {
             fabric.mix_versions(plan.seed);
         }
         for (client, replica, by) in &plan.far {
@@ -281,6 +284,7 @@ impl<E: Simulated> World<E> {
             content_at: None,
             had_lease: false,
             handed_over: None,
+            named: None,
             done: false,
         };
         if let Some(members) = plan.members {
@@ -514,10 +518,10 @@ impl<E: Simulated> World<E> {
         self.hang_up(id);
     }
 
-    /// Tells some clients that their connection to this replica has ended. The others do not notice.
+    /// Tells some clients that their connection to this replica has ended. The others do not notice, unless the stop was prepared.
     fn hang_up(&mut self, id: u16) {
         for client in &mut self.clients {
-            if self.fabric.random.chance(500) {
+            if self.fabric.random.chance(500) || self.fabric.stopping.contains(&id) {
                 client.disconnected(&mut self.fabric, &mut self.history, id);
             }
         }

@@ -7,6 +7,7 @@ use crate::fabric::Event;
 use crate::node::{Node, Speed};
 use crate::plan::{Fault, rare};
 use conclave_consensus::agreement::engine::EngineStatus;
+use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::execution::executor::RebuildError;
 
 impl<E: Simulated> World<E> {
@@ -21,9 +22,12 @@ impl<E: Simulated> World<E> {
                 }
             }
             Fault::Crash { id, boundary: None, down } => self.strike_down(id, down, false),
-            Fault::TransferLeadership | Fault::CrashLeader { .. } | Fault::Isolate { .. } => {
-                self.strike_leader(&fault);
-            }
+            Fault::TransferLeadership
+            | Fault::Transfer { .. }
+            | Fault::MoveLeader { .. }
+            | Fault::CrashLeader { .. }
+            | Fault::Isolate { .. } => self.strike_leader(&fault),
+            Fault::PrepareStop { id } => self.prepare_stop(id),
             Fault::Start { id } => self.start(id),
             Fault::Stop { id, down } => self.strike_down(id, down, true),
             Fault::Blackout { down } => {
@@ -116,12 +120,41 @@ impl<E: Simulated> World<E> {
                 let side = places.iter().map(|place| ((id + place) % self.fabric.n).into());
                 self.strike(Fault::Partition { side: side.collect(), one_way: false });
             }
+            Fault::MoveLeader { by } => {
+                for end in (0..self.fabric.n + self.fabric.clients).filter(|end| *end != id) {
+                    self.fabric.links.move_apart(id.into(), end.into(), by);
+                }
+            }
+            Fault::Transfer { place } => {
+                let to = place.map(|place| ReplicaId((id + place) % self.fabric.n));
+                self.note_hand_over(id);
+                self.named = to.map(|it| it.0);
+                if self.is_mine(id) && self.nodes[usize::from(id)].paused_until <= self.fabric.now {
+                    self.with(id, |node, fabric| node.order_transfer(fabric, to));
+                }
+            }
             _ => {
-                let term = self.nodes[usize::from(id)].status().map(|status| status.view);
-                self.handed_over = self.handed_over.max(term);
+                self.note_hand_over(id);
                 self.with(id, Node::transfer_leadership);
             }
         }
+    }
+
+    fn prepare_stop(&mut self, id: u16) {
+        if !self.is_mine(id) || !self.nodes[usize::from(id)].is_up() {
+            return;
+        }
+        self.fabric.stopping.insert(id);
+        self.fabric.saw(&Fact::Stopping { replica: id });
+        if self.fabric.runs_newest(id) {
+            self.note_hand_over(id);
+            self.with(id, Node::transfer_leadership);
+        }
+    }
+
+    fn note_hand_over(&mut self, id: u16) {
+        let term = self.nodes[usize::from(id)].status().map(|status| status.view);
+        self.handed_over = self.handed_over.max(term);
     }
 
     /// The leader that the replica with the highest view or term names. Views begin again with each epoch, and terms

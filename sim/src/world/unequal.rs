@@ -5,7 +5,7 @@ use super::slow_links::JUNK_RATES;
 use crate::engine::Simulated;
 use crate::node::ExecutionCost;
 use crate::plan::unequal::{
-    DELAY, FAR_DELAY, OVERLOAD_ENDS, RETURNS, SECOND, SLOW_BYTES_PER_MS, Unequal,
+    DELAY, FAR_DELAY, OVERLOAD_ENDS, OVERSEAS, RETURNS, SECOND, SETTLED, SLOW_BYTES_PER_MS, Unequal,
 };
 use conclave_config::Protocol;
 use std::ops::Range;
@@ -16,6 +16,9 @@ pub(crate) const SHARES_OVERLOAD: &str = "a busy client delays others only brief
 pub(crate) const RETURNS_QUICKLY: &str = "a member catches up as fast as its link allows";
 pub(crate) const TIMEOUTS_RECOVER: &str = "timeouts return to normal";
 pub(crate) const KEEPS_LEADER: &str = "a leader is not replaced for its distance";
+pub(crate) const HANDS_OVER: &str = "a planned stop or transfer pauses writes only briefly";
+pub(crate) const LEADS_FROM_NEAR: &str = "the lead moves to where the quorum is";
+pub(crate) const NAMED_LEADS: &str = "the successor that an operator has named leads";
 
 /// The most blocks by which a member that has caught up is behind.
 const LAG_MAX: u64 = 4;
@@ -37,7 +40,14 @@ impl<E: Simulated> World<E> {
             Some(Unequal::Junk | Unequal::Needed) => self.fabric.junk = [(1, JUNK_RATES[1])].into(),
             Some(Unequal::Far) => self.fabric.round_trip_ms = 2 * FAR_DELAY / 1000,
             Some(Unequal::OneReplyShort) => self.fabric.junk = [(0, JUNK_RATES[1])].into(),
-            Some(Unequal::Pauses) | None => {}
+            Some(Unequal::OldRestart) => {
+                (0..self.fabric.n).for_each(|id| self.fabric.run_first(id))
+            }
+            Some(Unequal::FeignedDistance) => {
+                self.fabric.links.move_apart(0, last, OVERSEAS);
+                self.fabric.feigns_distance = Some(1);
+            }
+            Some(_) | None => {}
         }
     }
 
@@ -61,6 +71,24 @@ impl<E: Simulated> World<E> {
             Some(Unequal::Pauses) => {
                 let (learned_ms, base_ms) = (self.learned_timeout_ms(), self.timeout() / 1000);
                 self.expect_at_most(TIMEOUTS_RECOVER, "the timeout in ms", learned_ms, base_ms);
+            }
+            Some(Unequal::RollingRestart | Unequal::OldRestart | Unequal::Transfer) => {
+                self.judge_hand_overs()
+            }
+            Some(Unequal::FarLeader) => {
+                let median_ms =
+                    self.median_wait_ms(0, self.fabric.now - 5 * SECOND..self.fabric.now);
+                self.expect_at_most(
+                    LEADS_FROM_NEAR,
+                    "the client's median in ms",
+                    median_ms,
+                    OVERSEAS / 1000,
+                );
+            }
+            Some(Unequal::NamedLeader) => self.judge_successor(),
+            Some(Unequal::FeignedDistance) => {
+                let view = self.nodes[0].status().map_or(u64::MAX, |it| it.view);
+                self.expect_at_most(KEEPS_LEADER, "the view", view, 0);
             }
             Some(Unequal::Far) => {
                 let changes =
@@ -100,7 +128,31 @@ impl<E: Simulated> World<E> {
         self.expect_at_most(SHARES_OVERLOAD, "the other's median in ms", other_ms, 380);
     }
 
+    fn judge_hand_overs(&mut self) {
+        let longest = self.waits(0, SETTLED..self.fabric.now).last().copied().unwrap_or(u64::MAX);
+        self.expect_at_most(
+            HANDS_OVER,
+            "the longest wait in ms",
+            longest / 1000,
+            self.timeout() / 4_000,
+        );
+        self.judge_successor();
+    }
+
+    fn judge_successor(&mut self) {
+        if let Some(named) = self.named.filter(|it| self.leader() != Some(*it)) {
+            self.report(NAMED_LEADS, format!("{:?} leads, and not r{named}", self.leader()));
+        }
+    }
+
     fn median_wait_ms(&self, client: u16, called: Range<u64>) -> u64 {
+        let waits = self.waits(client, called.clone());
+        // A client that made no request has waited all the time.
+        waits.get(waits.len() / 2).map_or(called.end - called.start, |it| *it) / 1000
+    }
+
+    /// The waits of the requests that a client made in this time, the shortest first. Microseconds.
+    fn waits(&self, client: u16, called: Range<u64>) -> Vec<u64> {
         let all = self
             .history
             .operations
@@ -110,8 +162,7 @@ impl<E: Simulated> World<E> {
             all.map(|it| it.returned.as_ref().map_or(self.fabric.now, |(at, _)| *at) - it.called),
         );
         waits.sort_unstable();
-        // A client that made no request has waited all the time.
-        waits.get(waits.len() / 2).map_or(called.end - called.start, |it| *it) / 1000
+        waits
     }
 
     fn judge_return(&mut self) {

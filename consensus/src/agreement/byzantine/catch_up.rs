@@ -234,4 +234,12 @@ impl<E: Hooks> Core<E> {
     pub(crate) fn recent_report(&self, peer: ReplicaId) -> Option<&Report> {
         self.catch_up.peers.get(&peer)?.report.as_ref().filter(|_| self.hears(peer))
     }
+
+    /// The height that f+1 voters have lately reported.
+    pub(crate) fn reported_height(&self) -> Sequence {
+        let reports = self.membership.ids().filter_map(|id| self.recent_report(id));
+        let mut heights = Vec::from_iter(reports.map(|report| report.decided));
+        heights.sort_unstable();
+        heights.into_iter().nth_back(self.sizes().f()).unwrap_or_default()
+    }
 }

@@ -241,6 +241,8 @@ pub(crate) struct Core<E: Hooks> {
     catch_up: CatchUp,
     downlink: Downlink,
     round_trips: RoundTrips,
+    /// The voters that have closed their connections in order to stop.
+    pub(crate) stopped: BTreeSet<ReplicaId>,
     patience: Patience,
     timeout: LearnedTimeout,
     early: BTreeMap<ReplicaId, Early<E::Message>>,
@@ -364,6 +366,13 @@ impl<E: Hooks> Core<E> {
         self.downlink.observe(links, others());
         self.round_trips.observe(links, others());
         self.timeout.disconnected = others().filter(|id| !links.is_connected(*id)).collect();
+        let disconnected = self.timeout.disconnected.iter().copied();
+        self.stopped = disconnected.filter(|id| links.has_stopped(*id)).collect();
+    }
+
+    /// Whether this replica and the voters that are connected to it are a quorum.
+    pub(crate) fn reaches_quorum(&self) -> bool {
+        self.sizes().n() >= self.sizes().quorum() + self.timeout.disconnected.len()
     }
 
     /// The upper end of the window, h+L.

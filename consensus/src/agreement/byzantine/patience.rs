@@ -73,12 +73,4 @@ impl<E: Hooks> Core<E> {
         self.patience.unstable = height.map(|it| (it, since_ms));
         self.now_ms >= since_ms + self.base_timeout_ms()
     }
-
-    /// The height that f+1 voters have lately reported.
-    fn reported_height(&self) -> Sequence {
-        let reports = self.membership.ids().filter_map(|id| self.recent_report(id));
-        let mut heights = Vec::from_iter(reports.map(|report| report.decided));
-        heights.sort_unstable();
-        heights.into_iter().nth_back(self.sizes().f()).unwrap_or_default()
-    }
 }

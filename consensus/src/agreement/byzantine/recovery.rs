@@ -182,6 +182,7 @@ impl<E: Hooks> Core<E> {
             catch_up: CatchUp::default(),
             downlink: Default::default(),
             round_trips: Default::default(),
+            stopped: Default::default(),
             patience: Default::default(),
             timeout: LearnedTimeout::default(),
             early: BTreeMap::new(),

@@ -148,7 +148,7 @@ impl Hooks for Pbft {
         }
         let last = self.core.base;
         self.view = View(0);
-        self.active = true;
+        (self.active, self.hand_over.began_in) = (true, None);
         self.log.clear();
         self.wants.clear();
         self.reserved.clear();

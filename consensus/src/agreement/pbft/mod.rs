@@ -10,6 +10,7 @@
 //! | `view_change`                | §4.4 VIEW-CHANGE, when to join one                                        |
 //! | `new_view`                   | §4.4 NEW-VIEW: building, checking and entering                            |
 //! | `suspect`                    | §4.5.2 how long every timeout is, request timers, SUSPECT, slow primaries |
+//! | `hand_over`                  | a primary that gives up its view by itself                                |
 //! | `hooks`                      | how the log follows checkpoints, deliveries and epochs                    |
 //! | `progress`                   | the state by which decoders refuse messages that are out of date          |
 //! | `vouching`                   | which backups check the clients' signatures in a batch                    |
@@ -35,6 +36,7 @@ mod decode;
 mod echo;
 mod evidence;
 mod frame;
+mod hand_over;
 mod hooks;
 mod inspection;
 mod invariants;
@@ -55,6 +57,7 @@ mod suspect;
 mod view_change;
 mod vouching;
 
+use self::hand_over::HandOver;
 use self::log::Instance;
 use self::message::{Message, shared_message};
 use self::own_votes::Accounted;
@@ -62,6 +65,7 @@ use self::signer::Signer;
 use self::suspect::Suspecting;
 use self::view_change::ViewChanges;
 use crate::agreement::byzantine::{self, Core, DUE_ROUNDS_MAX};
+use crate::agreement::candidacy::{Candidacy, TransferRefusal};
 use crate::agreement::checkpoint_lag::CheckpointLag;
 use crate::agreement::engine::{
     Committed, DecodeContext, Effect, Engine, EngineStatus, HeaderLookup, Input, Record, Reject,
@@ -71,6 +75,7 @@ use crate::agreement::links::Links;
 use crate::agreement::lost_journals::{EchoOrder, EchoRefusal, EchoState};
 use crate::agreement::requests::Pace;
 use crate::agreement::statements::prepared;
+use crate::agreement::successors::Successors;
 use crate::common::in_flight::Payload;
 use crate::common::membership::{Member, Membership};
 use crate::common::message::{Batch, EpochEnd};
@@ -146,6 +151,8 @@ pub struct Pbft {
     checkpoint_lag: CheckpointLag,
     suspicion: Suspecting,
     changes: ViewChanges,
+    successors: Successors,
+    hand_over: HandOver,
     accounted: Accounted,
 
     due: Due,
@@ -208,6 +215,7 @@ impl Pbft {
         self.tick_view_change();
         self.tick_new_view();
         self.tick_suspicion(step);
+        self.tick_hand_over();
         self.tick_echo();
         let waits = self.waits_for_peers();
         Core::tick_catch_up(self, waits);
@@ -272,8 +280,7 @@ impl Engine for Pbft {
             Input::Message { from, message } => self.on_message(from, message),
             Input::Tick { monotonic_ms, wall } => self.on_tick(monotonic_ms, wall),
             Input::Read(token) => self.on_read(token),
-            // A stopped primary is replaced like a silent one.
-            Input::TransferLeadership => {}
+            Input::TransferLeadership => self.on_transfer_leadership(),
             Input::Executed(sequence) => self.core.on_executed(sequence),
             Input::Checkpointed(checkpointed) => Core::on_checkpointed(self, checkpointed),
             Input::Installed { certificate, next, .. } => {
@@ -287,6 +294,7 @@ impl Engine for Pbft {
             Input::Consent(consent) => self.on_consent(consent),
         }
         self.checkpoint_lag.on_checkpoint(self.core.low, self.core.now_ms);
+        self.finish_draining();
         self.do_what_is_due();
         if !self.core.halted {
             self.assert_order();
@@ -297,6 +305,9 @@ impl Engine for Pbft {
 
     fn observe_links(&mut self, links: &dyn Links) {
         self.core.observe_links(links, &mut self.pace);
+        let Core { id, membership, now_ms, .. } = &self.core;
+        let others = membership.ids().filter(|it| it != id);
+        self.successors.observe(links, (*id, others), membership.sizes().quorum(), *now_ms);
     }
 
     fn compare_headers(&mut self, header_at: &HeaderLookup<'_>) {
@@ -305,6 +316,18 @@ impl Engine for Pbft {
 
     fn order_echo(&mut self, order: &EchoOrder) -> Result<EchoState, EchoRefusal> {
         self.core.on_echo_order(order)
+    }
+
+    fn order_transfer(&mut self, to: Option<ReplicaId>) -> Result<(), TransferRefusal> {
+        self.on_transfer_order(to)
+    }
+
+    fn is_handing_over(&self) -> bool {
+        self.is_draining() || self.awaits_successor()
+    }
+
+    fn candidacy(&self) -> Option<Candidacy> {
+        Some(self.successors.candidacy(self.is_able_to_lead()))
     }
 
     fn abandon_session(&mut self, client: ClientId, session: SessionId) {

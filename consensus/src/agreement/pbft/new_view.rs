@@ -280,7 +280,7 @@ impl Pbft {
         let reserved = record::Reserved { epoch: self.epoch(), view: self.view, through };
         self.journal_view_start(record::RESERVED, wire::encode(&reserved));
         self.reserved.push_back((through, self.core.persists));
-        self.active = true;
+        (self.active, self.hand_over.began_in) = (true, None);
         // A replica that enters this view late may know of more decisions, which were made in a later view.
         self.next = last.max(self.decided_through).next();
         self.changes.last_proposal = last;

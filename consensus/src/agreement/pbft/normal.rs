@@ -130,6 +130,7 @@ impl Pbft {
             && self.active
             && self.core.can_vote_at(self.next)
             && !abstains
+            && !self.is_draining()
             && self.core.awaiting_change.is_none()
             && !self.change_in_flight()
             && self.next <= self.core.high()

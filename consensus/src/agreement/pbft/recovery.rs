@@ -74,6 +74,8 @@ impl Pbft {
             checkpoint_lag: CheckpointLag::new(limits, limits.window),
             suspicion: Suspecting::new(),
             changes: ViewChanges::default(),
+            successors: Default::default(),
+            hand_over: Default::default(),
             accounted: Accounted::default(),
             due: Due::default(),
             journaled: Sequence(0),

@@ -1,7 +1,7 @@
 //! OSDI'99 §4.5.2, liveness: when a replica wants to leave a view.
 //!
 //! In the paper, a replica leaves a view when its own timer expires. Here it sends SUSPECT, keeps voting, and leaves
-//! when a quorum suspects the view: no correct replica leaves a view on its own word alone. The same holds while the
+//! when a quorum suspects the view: no correct backup leaves a view on its own word alone. The same holds while the
 //! change to a view takes too long: the others may have completed the change long ago, and then send this replica their
 //! NEW-VIEW.
 //!
@@ -145,6 +145,11 @@ impl Suspecting {
         self.heard
             .get(&peer)
             .is_some_and(|(suspected, until)| *suspected == view && *until > now_ms)
+    }
+
+    /// Whether this replica has reported a reason to leave its view. A hand-over is none.
+    pub(super) fn has_reported(&self) -> bool {
+        !self.reported.is_empty()
     }
 
     /// SUSPECTs of this view no longer count.
@@ -319,7 +324,14 @@ impl Pbft {
             reached!("an expiry doubles the timeout");
             self.raise_timeout(self.suspicion.timeout_factor * 2);
         }
-        if std::mem::take(&mut self.suspicion.progressed) || self.core.queue.is_empty() {
+        if has_failed || self.suspicion.has_reported() {
+            self.hand_over.began_in = None;
+        }
+        let is_handed_over = self.hand_over.began_in.is_some();
+        if std::mem::take(&mut self.suspicion.progressed)
+            || self.core.queue.is_empty()
+            || is_handed_over
+        {
             return;
         }
         let stalled = (self.suspicion.stalled_views + 1).min(STALLED_VIEWS_MAX);
@@ -346,7 +358,11 @@ impl Pbft {
         }
         let mut suspecting = self.suspecting_peers();
         let Some(reason) = self.reason_to_leave(&suspecting) else { return };
-        self.report_reason(reason);
+        if self.is_hand_over(reason) {
+            self.hand_over.began_in.get_or_insert(self.view);
+        } else {
+            self.report_reason(reason);
+        }
         let pause = self.core.base_timeout_ms() / 4;
         let due = self.suspicion.suspected_ms.is_none_or(|last| self.core.now_ms >= last + pause);
         if due {
@@ -378,7 +394,7 @@ impl Pbft {
         }
     }
 
-    /// The peers that want to leave this view: they sent a SUSPECT of it, or a VIEW-CHANGE for a higher one.
+    /// The peers that want to leave this view: they sent a SUSPECT of it or a VIEW-CHANGE for a higher one, or led it and stopped.
     fn suspecting_peers(&mut self) -> BTreeSet<ReplicaId> {
         let now = self.core.now_ms;
         self.suspicion.heard.retain(|_, (_, until)| {
@@ -390,8 +406,14 @@ impl Pbft {
         });
         let by_suspect = self.suspicion.heard.iter().filter(|(_, (view, _))| *view == self.view);
         let by_change = self.changes.senders_above(self.view);
+        let by_stop = self.has_primary_stopped().then(|| self.primary());
         let id = self.id();
-        by_suspect.map(|(id, _)| *id).chain(by_change).filter(|peer| *peer != id).collect()
+        by_suspect
+            .map(|(id, _)| *id)
+            .chain(by_change)
+            .chain(by_stop)
+            .filter(|peer| *peer != id)
+            .collect()
     }
 
     /// Whether any peer has lately sent a SUSPECT of this view.
@@ -429,7 +451,7 @@ impl Pbft {
             Some(Reason::ClockApart)
         } else if suspecting.len() >= joined {
             Some(Reason::Joined)
-        } else if suspecting.contains(&self.primary()) {
+        } else if suspecting.contains(&self.primary()) || self.is_successor_missing() {
             Some(Reason::PrimaryAsks)
         } else {
             None

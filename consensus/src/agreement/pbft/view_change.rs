@@ -34,7 +34,7 @@ pub(super) struct ViewChanges {
     pub(super) pending: BTreeMap<ReplicaId, PendingNewView>,
     /// Set once this replica echoes the survivors in this epoch.
     pub(super) opened: Option<Opened>,
-    /// View changes since the start.
+    /// View changes since the start, without hand-overs.
     pub(super) count: u64,
 }
 
@@ -169,7 +169,7 @@ impl Pbft {
         self.core.send(To::Others, Message::ViewChange(Arc::clone(&sealed)));
         let id = self.id();
         Arc::make_mut(&mut self.changes.newest).insert(id, sealed);
-        self.changes.count += 1;
+        self.changes.count += u64::from(self.hand_over.began_in.is_none());
         self.start_timer();
         self.due.new_view = true;
     }

@@ -115,7 +115,7 @@ impl Raft {
     }
 
     /// Whether this is the leader, or a follower that replied lately and is near the end of the log.
-    fn keeps_up(&self, leadership: &Leadership, id: ReplicaId) -> bool {
+    pub(super) fn keeps_up(&self, leadership: &Leadership, id: ReplicaId) -> bool {
         id == self.id
             || leadership.followers.get(&id).is_some_and(|follower| {
                 self.now_ms.saturating_sub(follower.heard_ms) < self.election_timeout_ms() / 2

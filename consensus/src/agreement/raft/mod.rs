@@ -16,7 +16,7 @@
 //! | `checkpoint`  | §7 where the log begins; ledgers that differ                              |
 //! | `contradiction`, `lost_entries` | what follows when a replica forgot what it acknowledged  |
 //! | `reading`     | §8 linearizable reads without an entry, and the leader's lease            |
-//! | `transfer`    | thesis §3.10 handing leadership over before a leader stops                |
+//! | `transfer`    | thesis §3.10 handing leadership over; far leaders                         |
 //! | `changing`    | thesis §4 when a leader orders a change of voters, limits or version      |
 //! | `epochs`      | thesis §4.1 the voters that follow from the log                           |
 //! | `peers`       | the list of replicas that peers pass on; learning of one's own removal    |
@@ -85,6 +85,7 @@ use self::log::Log;
 use self::message::{Append, Entry, Message};
 use self::peers::Peers;
 use self::proposing::{CHECKPOINTS_BEHIND_MAX, UNEXECUTED_MAX};
+use crate::agreement::candidacy::{Candidacy, TransferRefusal};
 use crate::agreement::checkpoint_lag::CheckpointLag;
 use crate::agreement::downlink::Downlink;
 use crate::agreement::engine::{
@@ -96,6 +97,7 @@ use crate::agreement::links::Links;
 use crate::agreement::marks::Marks;
 use crate::agreement::requests::RequestQueue;
 use crate::agreement::round_trips::RoundTrips;
+use crate::agreement::successors::Successors;
 use crate::common::in_flight::Payload;
 use crate::common::membership::{Genesis, Member, Membership};
 use crate::common::roster::{Roster, Stage};
@@ -157,6 +159,7 @@ pub struct Raft {
     fetching: Fetching,
     downlink: Downlink,
     round_trips: RoundTrips,
+    successors: Successors,
     checkpoints: Checkpoints,
     checkpoint_lag: CheckpointLag,
     installation: Installation,
@@ -414,6 +417,8 @@ impl Engine for Raft {
     fn observe_links(&mut self, links: &dyn Links) {
         self.downlink.observe(links, self.peers.others.iter().copied());
         self.round_trips.observe(links, self.peers.others.iter().copied());
+        let others = Vec::from_iter(self.voters().filter(|it| *it != self.id)).into_iter();
+        self.successors.observe(links, (self.id, others), self.majority(), self.now_ms);
         self.await_slow_entries(links);
         self.false_alarms.tick(links, self.election_timeout_ms(), self.now_ms);
         if self.false_alarms.doublings() > 0
@@ -421,6 +426,18 @@ impl Engine for Raft {
         {
             self.wait_no_longer_than_plain();
         }
+    }
+
+    fn order_transfer(&mut self, to: Option<ReplicaId>) -> Result<(), TransferRefusal> {
+        self.on_transfer_order(to)
+    }
+
+    fn is_handing_over(&self) -> bool {
+        self.awaits_successor()
+    }
+
+    fn candidacy(&self) -> Option<Candidacy> {
+        Some(self.successors.candidacy(self.may_lead()))
     }
 
     fn abandon_session(&mut self, client: ClientId, session: SessionId) {

@@ -248,6 +248,7 @@ impl Raft {
             backoff_changed_ms: 0,
             downlink: Default::default(),
             round_trips: Default::default(),
+            successors: Default::default(),
             false_alarms: Default::default(),
             gave_way_in: None,
             persists: 0,

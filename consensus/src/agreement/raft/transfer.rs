@@ -1,11 +1,14 @@
-//! Leadership transfer (thesis §3.10): a leader that is about to stop lets another one lead, so that
-//! nobody waits for an election timeout.
+//! Leadership transfer (thesis §3.10): a leader lets another one lead, so that nobody waits for an election timeout. It does so
+//! before it stops, by its operator's order, or because it is far.
 
 use super::message::Message;
 use super::proposing::UNEXECUTED_MAX;
 use super::{Raft, Role};
+use crate::agreement::candidacy::TransferRefusal;
 use crate::agreement::engine::To;
+use crate::agreement::successors::Fitness;
 use crate::common::types::{ReplicaId, Term};
+use conclave_crypto::reached;
 
 /// A transfer in progress. New requests wait meanwhile.
 pub(super) struct Transfer {
@@ -16,6 +19,31 @@ pub(super) struct Transfer {
 }
 
 impl Raft {
+    pub(super) fn on_transfer_order(
+        &mut self,
+        named: Option<ReplicaId>,
+    ) -> Result<(), TransferRefusal> {
+        let Role::Leader(leadership) = &self.role else { return Err(TransferRefusal::NotLeading) };
+        if let Some(named) = named {
+            self.successors.check(named)?;
+            if !self.keeps_up(leadership, named) {
+                return Err(TransferRefusal::Behind(named));
+            }
+        }
+        self.successors.on_order(named);
+        Ok(())
+    }
+
+    /// Whether this replica has begun a transfer, which has neither failed nor brought a new leader. Its vote may be needed.
+    pub(super) fn awaits_successor(&self) -> bool {
+        let is_open = if let Role::Leader(leadership) = &self.role {
+            leadership.transfer.is_some()
+        } else {
+            self.leader.is_none()
+        };
+        is_open && self.successors.nomination().is_some() && self.successors.reaches_quorum()
+    }
+
     pub(super) fn on_transfer_leadership(&mut self) {
         self.transfer_to_one_of(&self.voters().collect::<Vec<_>>());
     }
@@ -29,13 +57,16 @@ impl Raft {
         let alive = alive.filter(|(_, it)| now_ms.saturating_sub(it.heard_ms) < timeout_ms / 2);
         if leadership.transfer.is_none()
             // A follower that lost its ledger has the whole log, and may not lead.
-            && let Some((to, _)) = alive.max_by_key(|(_, follower)| {
-                (follower.decided.0 + UNEXECUTED_MAX >= executed.0, follower.matched)
+            && let Some((to, _)) = alive.max_by_key(|(id, follower)| {
+                let has_ledger = follower.decided.0 + UNEXECUTED_MAX >= executed.0;
+                let fitness = self.successors.fitness(**id);
+                (fitness == Fitness::Named, has_ledger, fitness, follower.matched)
             })
         {
             let (to, until_ms) = (*to, now_ms + timeout_ms);
             leadership.transfer = Some(Transfer { to, until_ms, asked: false });
             leadership.transferred = true;
+            self.successors.nominate(to, (self.membership.epoch, self.term.0), timeout_ms);
             self.continue_transfer();
         }
     }
@@ -59,6 +90,23 @@ impl Raft {
         if let Role::Leader(leadership) = &mut self.role {
             leadership.transfer.take_if(|transfer| now_ms >= transfer.until_ms);
         }
+        if self.successors.should_yield()
+            && let Some(successor) = self.nearest_successor()
+        {
+            reached!("a far leader yields");
+            self.successors.on_yield();
+            self.transfer_to_one_of(&[successor]);
+        }
+    }
+
+    /// Of the followers that are willing to lead and keep up, the one that is nearest to a majority.
+    fn nearest_successor(&self) -> Option<ReplicaId> {
+        let Role::Leader(leadership) = &self.role else { return None };
+        let is_fit = |id: &ReplicaId| {
+            self.successors.fitness(*id) == Fitness::Willing && self.keeps_up(leadership, *id)
+        };
+        let distance = |id| Some((self.successors.candidacy_of(id)?.quorum_ms?, id));
+        self.voters().filter(is_fit).filter_map(distance).min().map(|(_, id)| id)
     }
 
     pub(super) fn on_timeout_now(&mut self, from: ReplicaId, term: Term) {

@@ -231,6 +231,7 @@ impl Tendermint {
         self.core.can_vote_at(self.height.number)
             && self.height.certificate.is_none()
             && self.epoch_goes_on()
+            && !self.has_finished()
     }
 
     /// Whether the block before this height is known not to end the epoch: it has no change, execution has refused its

@@ -116,6 +116,10 @@ impl Hooks for Tendermint {
         self.core.due.propose = true;
     }
 
+    fn on_report(&mut self, peer: &Laggard<'_>, _: Option<&Report>) {
+        self.on_return(peer);
+    }
+
     fn help(&mut self, peer: &Laggard<'_>) {
         if peer.stuck {
             self.help_stalled(peer);

@@ -14,6 +14,7 @@
 //! | `proposing`            | requests, and the batch that this replica proposes                    |
 //! | `deciding`             | the end of a height; quorum reads                                     |
 //! | `catch_up`             | missing batches, and help for stalled peers                           |
+//! | `stopping`             | planned stops, of this replica and of others                          |
 //! | `echo`                 | the survivors' votes, repeated by a replica without its journal       |
 //! | `own_votes`            | votes that prove a journal to be an old copy                          |
 //! | `invariants`           | the assertions that hold after every step                             |
@@ -36,6 +37,7 @@ mod receiving;
 pub mod record;
 mod recovery;
 mod signing;
+mod stopping;
 mod tally;
 
 use self::catch_up::Fetch;
@@ -44,8 +46,10 @@ use self::height::Height;
 use self::message::{Message, PREVOTE, PROPOSAL};
 use self::own_votes::NewestVotes;
 use self::record::Position;
+use self::stopping::Stop;
 use crate::agreement::byzantine::message::Shared;
 use crate::agreement::byzantine::{Core, DUE_ROUNDS_MAX, Due, epoch_end_record};
+use crate::agreement::candidacy::TransferRefusal;
 use crate::agreement::checkpoint_lag::CheckpointLag;
 use crate::agreement::engine::{
     Committed, DecodeContext, Effect, Engine, EngineStatus, HeaderLookup, Input, Record, Reject,
@@ -94,8 +98,11 @@ pub struct Tendermint {
     /// The reservation that the start found. Up to this height, votes of round 0 may have been cast before.
     found_reserved: Sequence,
     newest: NewestVotes,
-    /// The members that let a propose timeout end, and have not voted since.
+    /// The members that let a propose timeout end or have stopped, and have not voted since.
     absent: Arc<BTreeSet<ReplicaId>>,
+    /// Those of them that are absent only because they have stopped.
+    away: BTreeSet<ReplicaId>,
+    stop: Option<Stop>,
     fetches: BTreeMap<(Sequence, Digest), Fetch>,
     /// How many bytes this replica's next batch may have.
     pace: Pace,
@@ -115,7 +122,7 @@ impl Tendermint {
         self.height.number
     }
 
-    /// Whether this member's turns are skipped: it let a timeout end and has not voted since, or it lost its journal.
+    /// Whether this member's turns are skipped: it let a timeout end or stopped, and has not voted since, or it lost its journal.
     #[must_use]
     pub fn is_absent(&self, member: ReplicaId) -> bool {
         self.absent.contains(&member) || self.core.cannot_lead(member)
@@ -141,6 +148,7 @@ impl Tendermint {
 
     fn on_tick(&mut self, monotonic_ms: u64, wall: Timestamp) {
         Core::tick(self, monotonic_ms, wall);
+        self.tick_stops();
         if !self.may_vote() || !self.has_work() {
             self.height.round.propose_ms = None;
         }
@@ -194,8 +202,9 @@ impl Engine for Tendermint {
             Input::Message { from, message } => self.on_message(from, message),
             Input::Tick { monotonic_ms, wall } => self.on_tick(monotonic_ms, wall),
             Input::Read(token) => self.on_read(token),
-            // Nobody leads, and the decoder checks every client's signature.
-            Input::TransferLeadership | Input::Checked { .. } => {}
+            Input::TransferLeadership => self.on_stop(),
+            // The decoder checks every client's signature.
+            Input::Checked { .. } => {}
             Input::Executed(height) => self.core.on_executed(height),
             Input::Checkpointed(checkpointed) => Core::on_checkpointed(self, checkpointed),
             Input::Installed { certificate, next, .. } => {
@@ -227,6 +236,14 @@ impl Engine for Tendermint {
 
     fn order_echo(&mut self, order: &EchoOrder) -> Result<EchoState, EchoRefusal> {
         self.core.on_echo_order(order)
+    }
+
+    fn order_transfer(&mut self, _: Option<ReplicaId>) -> Result<(), TransferRefusal> {
+        Err(TransferRefusal::NotLeading)
+    }
+
+    fn is_handing_over(&self) -> bool {
+        self.is_finishing()
     }
 
     fn abandon_session(&mut self, client: ClientId, session: SessionId) {

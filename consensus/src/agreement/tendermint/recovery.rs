@@ -113,6 +113,8 @@ impl Tendermint {
             found_reserved: Sequence(0),
             newest: NewestVotes::default(),
             absent: Arc::default(),
+            away: Default::default(),
+            stop: None,
             fetches: BTreeMap::new(),
             pace: Pace::new(core.limits.batch_bytes_max, 1),
             checkpoint_lag: CheckpointLag::new(&core.limits, core.limits.window),

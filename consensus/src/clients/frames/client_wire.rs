@@ -195,6 +195,8 @@ pub struct StatusDetails {
     /// The peers for whose links batches have lately had to queue, each with the bytes that its link carried and their time.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub saturated_links: BTreeMap<ReplicaId, Transfer>,
+    /// The shortest round trip on the connection to each peer, milliseconds. Unlike `round_trip_us` it does not grow with the load.
+    pub shortest_round_trip_ms: BTreeMap<ReplicaId, u64>,
     /// How often its ledger differed from a certified state since it started.
     pub ledger_differences: u64,
     /// By how much the ledger's time is ahead of its clock, milliseconds, if that exceeds `clock_window_ms`.

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use quinn::Connection;
 use tokio::time::{MissedTickBehavior, interval_at};
 
-use super::{Member, Mesh};
+use super::{Member, Mesh, candidacy};
 
 /// Interval between clock datagrams.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -53,6 +53,7 @@ impl TimeSender {
         let _ = self
             .connection
             .send_datagram(Bytes::copy_from_slice(&(self.mesh.clock)().0.to_le_bytes()));
+        candidacy::send(&self.mesh, &self.connection);
     }
 }
 
@@ -92,8 +93,8 @@ impl Measurement {
     }
 }
 
-/// Tells a peer the time and listens to what it says, until the connection ends.
-pub(super) async fn compare(sender: Arc<TimeSender>, member: Arc<Member>) {
+/// Tells a peer the time and listens to what it says, until the connection ends. Its candidacy goes into `heard`.
+pub(super) async fn compare(sender: Arc<TimeSender>, member: Arc<Member>, heard: candidacy::Heard) {
     let TimeSender { mesh, connection, .. } = &*sender;
     let mut every = interval_at((*ORIGIN).into(), INTERVAL);
     every.set_missed_tick_behavior(MissedTickBehavior::Skip);
@@ -122,6 +123,8 @@ pub(super) async fn compare(sender: Arc<TimeSender>, member: Arc<Member>) {
                     let ours = (mesh.clock)().0;
                     let apart = i64::try_from(theirs.abs_diff(ours)).unwrap_or(i64::MAX);
                     member.clock.set(Some(if theirs < ours { -apart } else { apart }));
+                } else if let Some(candidacy) = candidacy::read(&said) {
+                    *heard.lock() = Some(candidacy);
                 }
             }
         }

@@ -8,7 +8,7 @@ use conclave_consensus::common::in_flight::InFlight;
 use conclave_crypto::framing::CloseCode;
 use conclave_crypto::versions::WireProtocol;
 use conclave_crypto::{PublicKey, tls};
-use quinn::{Connection, RecvStream, SendStream};
+use quinn::{Connection, ConnectionError, RecvStream, SendStream};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -16,7 +16,7 @@ use super::super::inbound::{End, FrameReader};
 use super::super::lane::{Lane, write_lane};
 use super::connect::{closed_because, log_failed_handshake};
 use super::transfers::Transfers;
-use super::{Class, Live, Member, Mesh, PeerEvent, clock};
+use super::{Class, Live, Member, Mesh, PeerEvent, candidacy, clock};
 
 /// The result of a task of a connection.
 enum Outcome {
@@ -59,7 +59,7 @@ pub(super) async fn run(
         });
     }
     tasks.spawn(read(up.inbound(), Class::Vote, votes_in));
-    let clocks = clock::compare(time, Arc::clone(member));
+    let clocks = clock::compare(time, Arc::clone(member), Arc::clone(&up.candidacy));
     tasks.spawn(async move {
         clocks.await;
         Outcome::Ended(End::Closed)
@@ -191,6 +191,7 @@ struct LiveConnection<'a> {
     generation: u64,
     lanes: [Arc<Lane>; 3],
     transfers: Transfers,
+    candidacy: candidacy::Heard,
     current: Arc<AtomicBool>,
 }
 
@@ -216,6 +217,7 @@ impl<'a> LiveConnection<'a> {
             generation: mesh.generations.fetch_add(1, Ordering::Relaxed),
             lanes: member.lanes(mesh),
             transfers: Transfers::default(),
+            candidacy: Arc::default(),
             current: Arc::new(AtomicBool::new(true)),
         };
         let (address, version) =
@@ -228,6 +230,7 @@ impl<'a> LiveConnection<'a> {
             lanes: up.lanes.clone(),
             in_flight: InFlight::default(),
             transfers: up.transfers.clone(),
+            candidacy: Arc::clone(&up.candidacy),
             current: Arc::clone(&up.current),
         };
         let older = member.live.lock().replace(live);
@@ -241,6 +244,7 @@ impl<'a> LiveConnection<'a> {
             }
             (mesh.sink)(PeerEvent::Down(member.id));
         }
+        member.has_stopped.store(false, Ordering::Relaxed);
         member.signs.lock().refuses_own_key = false;
         member.traffic.connections.add(1);
         tracing::info!(peer = %member.id, %address, %version, "a peer is up");
@@ -270,8 +274,16 @@ impl Drop for LiveConnection<'_> {
             return;
         }
         drop(live);
-        let reason = self.connection.close_reason().map(|error| error.to_string());
+        let reason = self.connection.close_reason();
+        self.member.has_stopped.store(reason.as_ref().is_some_and(is_stop), Ordering::Relaxed);
+        let reason = reason.map(|error| error.to_string());
         tracing::info!(peer = %self.member.id, reason, "a peer is down");
         (self.mesh.sink)(PeerEvent::Down(self.member.id));
     }
+}
+
+/// Whether the peer has closed the connection in order to stop. A connection that is merely dropped has the same code, but no reason.
+fn is_stop(error: &ConnectionError) -> bool {
+    matches!(error, ConnectionError::ApplicationClosed(close)
+        if close.error_code == CloseCode::Shutdown.code() && !close.reason.is_empty())
 }

@@ -1,6 +1,7 @@
-//! Findings about links that are too slow for the values that cross them.
+//! Findings about links that are too slow for the values that cross them, or too long.
 
 use conclave_client_lib::client::DetailedStatus;
+use conclave_consensus::agreement::candidacy::{is_distant, quorum_ms};
 use conclave_consensus::agreement::engine::ReplicaRole;
 use conclave_consensus::clients::frames::client_wire::Transfer;
 
@@ -8,6 +9,9 @@ use super::{Cluster, Finding, Severity, name, names};
 
 /// A replica may lie about its transfers, so the advice goes no higher than this.
 const ADVISED_TIMEOUT_MAX_MS: u64 = 120_000;
+
+const MOVE_THE_LEAD: &str =
+    "the leader's operator can run `conclave-node transfer-leadership --to ID`.";
 
 /// Reports the replicas that have lately needed longer than the view-change timeout to send something to their peers.
 pub(super) fn slow(cluster: &Cluster<'_>) -> Option<Finding> {
@@ -37,15 +41,7 @@ pub(super) fn slow(cluster: &Cluster<'_>) -> Option<Finding> {
 /// Reports a leader that reaches no quorum without a saturated link. The replicas do not replace it: they cannot tell it from a
 /// client that sends more than any leader's link carries.
 pub(super) fn slow_leader(cluster: &Cluster<'_>) -> Option<Finding> {
-    cluster.rows.iter().find_map(|row| {
-        let engine = &row.replica.status.as_ref().ok()?.engine;
-        let moving = if engine.has_role(ReplicaRole::Primary) {
-            "stop it, wait until a write succeeds, and start it again"
-        } else if engine.has_role(ReplicaRole::Leader) {
-            "run `conclave-node transfer-leadership`"
-        } else {
-            return None;
-        };
+    leaders(cluster).find_map(|row| {
         let links = &row.details.as_ref()?.saturated_links;
         let voters = links.keys().filter(|id| cluster.row(**id).is_some()).count();
         let bytes: f64 = links.values().map(|it| it.bytes as f64).sum();
@@ -58,7 +54,41 @@ pub(super) fn slow_leader(cluster: &Cluster<'_>) -> Option<Finding> {
                 name(row),
                 bytes / 125.0 / took_ms as f64
             ),
-            advice: format!("If the others have better links and have caught up, its operator can move the lead: {moving}."),
+            advice: format!("If another replica has a better link, {MOVE_THE_LEAD}"),
+        })
+    })
+}
+
+/// Reports a leader that more than f voters find distant. It yields by itself only if a whole quorum does, so one liar can prevent that.
+pub(super) fn far_leader(cluster: &Cluster<'_>) -> Option<Finding> {
+    leaders(cluster).find_map(|leader| {
+        let distance = |row: &DetailedStatus| {
+            let times = &row.details.as_ref()?.shortest_round_trip_ms;
+            let of_voters = times.iter().filter(|(id, _)| cluster.row(**id).is_some());
+            let quorum_ms = quorum_ms(of_voters.map(|(_, it)| *it), cluster.sizes.quorum())?;
+            let leader_ms = *times.get(&leader.replica.member.id)?;
+            is_distant(leader_ms, quorum_ms).then_some((leader_ms, quorum_ms))
+        };
+        let mut distances = Vec::from_iter(cluster.rows.iter().filter_map(distance));
+        distances.sort_unstable();
+        let (leader_ms, quorum_ms) = distances.into_iter().nth_back(cluster.sizes.f())?;
+        Some(Finding {
+            severity: Severity::Notice,
+            condition: "far-leader",
+            problem: format!(
+                "The leader {} is a round trip of {leader_ms} ms from voters that reach a quorum in {quorum_ms} ms.",
+                name(leader)
+            ),
+            advice: format!("If it has not yielded within a minute, {MOVE_THE_LEAD}"),
+        })
+    })
+}
+
+/// The replicas that say that they lead.
+fn leaders<'a>(cluster: &Cluster<'a>) -> impl Iterator<Item = &'a DetailedStatus> {
+    cluster.rows.iter().filter(|row| {
+        row.replica.status.as_ref().is_ok_and(|status| {
+            [ReplicaRole::Primary, ReplicaRole::Leader].iter().any(|it| status.engine.has_role(*it))
         })
     })
 }
@@ -162,5 +192,21 @@ mod tests {
         let (conditions, text) = found(&rows);
         assert_eq!(conditions, ["slow-leader"]);
         assert!(text.contains("acme (0)") && text.contains("1.0 Mbit/s"), "{text}");
+    }
+
+    #[test]
+    fn a_far_leader_is_named_by_the_word_of_more_than_f_voters() {
+        let mut rows = healthy(1000);
+        said(&mut rows[0]).engine.role = "primary".to_owned();
+        rows[1].details = details(r#"{"shortest_round_trip_ms":{"0":210,"2":10,"3":10,"9":1}}"#);
+        rows[2].details = details(r#"{"shortest_round_trip_ms":{"0":40,"1":10,"3":10}}"#);
+        assert_eq!(found(&rows).0, Vec::<&str>::new());
+        rows[3].details = details(r#"{"shortest_round_trip_ms":{"0":200,"1":10,"2":12}}"#);
+        let (conditions, text) = found(&rows);
+        assert_eq!(conditions, ["far-leader"]);
+        assert!(
+            text.contains("acme (0) is a round trip of 200 ms") && text.contains("12 ms"),
+            "{text}"
+        );
     }
 }

@@ -134,6 +134,7 @@ pub(crate) fn examine(cluster: &Cluster<'_>) -> Diagnosis {
     findings.extend(uncertified(cluster));
     findings.extend(links::slow(cluster));
     findings.extend(links::slow_leader(cluster));
+    findings.extend(links::far_leader(cluster));
     findings.extend(links::learned_timeout(cluster));
     findings.extend(machines::clocks(cluster));
     findings.extend(machines::ledger_time(cluster));

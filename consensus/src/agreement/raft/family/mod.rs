@@ -27,6 +27,7 @@ use self::takeover::{LeaderChange, State, Takeover};
 use super::election::Manner;
 use super::message::{Message as Core, Position};
 use super::{Raft, RaftConfig, RecoverError};
+use crate::agreement::candidacy::{Candidacy, TransferRefusal};
 use crate::agreement::engine::{
     Committed, DecodeContext, Effect, Engine, EngineStatus, HeaderLookup, Input, JournalKey,
     Record, Reject, ReplicaRole, SlotStep, ViewStep,
@@ -150,6 +151,18 @@ impl Engine for Family {
 
     fn observe_links(&mut self, links: &dyn Links) {
         self.raft.observe_links(links);
+    }
+
+    fn order_transfer(&mut self, to: Option<ReplicaId>) -> Result<(), TransferRefusal> {
+        self.raft.order_transfer(to)
+    }
+
+    fn is_handing_over(&self) -> bool {
+        self.raft.is_handing_over()
+    }
+
+    fn candidacy(&self) -> Option<Candidacy> {
+        self.raft.candidacy()
     }
 
     fn abandon_session(&mut self, client: ClientId, session: SessionId) {

@@ -7,6 +7,9 @@
 //! not answer in time, requests go to all replicas until one is completed and f+1 replicas name a primary again. Each
 //! further time that the same replica fails doubles how long the client avoids it.
 //!
+//! A primary that has handed over forwards requests, so nothing fails, but they may go a long way round. So a client whose requests
+//! complete asks again every ten seconds.
+//!
 //! Each status question takes from the abuse budget that all processes of a home share. So while no request completes,
 //! the client asks less and less often, and only on new connections once the primary has failed to answer.
 //!
@@ -15,7 +18,7 @@
 
 use crate::clients::frames::client_wire::NodeStatus;
 use crate::common::types::{Epoch, ReplicaId};
-use conclave_crypto::reached;
+use conclave_crypto::{mistake, reached};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The destination of a frame.
@@ -42,6 +45,9 @@ const DOUBTS_MAX: u32 = 6;
 /// The most times that the wait between two status questions doubles.
 const DOUBLINGS_MAX: u32 = 5;
 
+/// The time between two status questions while requests complete, milliseconds.
+const REFRESH_MS: u64 = 10_000;
+
 /// Set in the tokens of the session's own status questions, and clear in those of the caller.
 pub(super) const OWN_TOKEN: u64 = 1 << 63;
 
@@ -64,6 +70,7 @@ pub(super) struct PrimaryGuess {
     /// Claims count if they answer this question or a later one.
     counts_from: u64,
     ask_at_ms: u64,
+    asked_ms: u64,
     /// The status questions since a request last completed.
     questions: u32,
     doubt: bool,
@@ -85,6 +92,7 @@ impl PrimaryGuess {
             token: OWN_TOKEN,
             counts_from: OWN_TOKEN,
             ask_at_ms: 0,
+            asked_ms: 0,
             questions: 0,
             doubt: false,
             progressed: false,
@@ -145,10 +153,15 @@ impl PrimaryGuess {
 
     /// The token of a status question to send now, if one is due.
     pub(super) fn ask(&mut self, now_ms: u64) -> Option<u64> {
-        let needed = !self.rotates && (self.believed.is_none() || (self.doubt && self.progressed));
-        if !needed || now_ms < self.ask_at_ms {
+        let is_unsure = self.believed.is_none() || (self.doubt && self.progressed);
+        let is_stale = !self.doubt
+            && self.questions == 0
+            && now_ms >= self.asked_ms.saturating_add(REFRESH_MS)
+            && !mistake!("client-stays-with-former-leader");
+        if self.rotates || !(is_unsure || is_stale) || now_ms < self.ask_at_ms {
             return None;
         }
+        self.asked_ms = now_ms;
         let wait_ms = (self.timeout_ms / 2).saturating_mul(1 << self.questions.min(DOUBLINGS_MAX));
         self.ask_at_ms = now_ms.saturating_add(wait_ms);
         self.questions = self.questions.saturating_add(1);

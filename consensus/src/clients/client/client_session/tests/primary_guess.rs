@@ -81,6 +81,24 @@ fn a_completed_request_ends_the_backoff_of_status_questions() {
     assert_eq!(times, [20_000, 20_500]);
 }
 
+#[test]
+fn a_client_asks_for_the_primary_every_ten_seconds_but_only_while_requests_complete() {
+    let mut guess = PrimaryGuess::new(TIMEOUT_MS);
+    let mut asked = Vec::new();
+    for now in (0..60_000).step_by(100) {
+        if let Some(token) = guess.ask(now) {
+            let status = node_status(Epoch(0), now, ReplicaId(asked.len() as u16));
+            (0..2).for_each(|replica| guess.claimed(ReplicaId(replica), token, &status, 2));
+            asked.push(now);
+        }
+        if now < 25_000 {
+            guess.progressed(now);
+        }
+    }
+    assert_eq!(asked, [0, 10_000, 20_000, 30_000]);
+    assert_eq!(guess.primary(), Some(ReplicaId(3)));
+}
+
 /// The views that a cluster went through: epochs begin with view 0, and some views are skipped.
 fn history(random: &mut StdRng, replicas: u16) -> Vec<Claim> {
     let (mut epoch, mut view) = (0, 0);

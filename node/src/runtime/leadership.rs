@@ -1,0 +1,66 @@
+//! Passes the orders to hand over to the replica thread, which looks for them at each tick, and replies when the hand-over has ended.
+
+use conclave_consensus::agreement::candidacy::TransferRefusal;
+use conclave_consensus::agreement::engine::{Engine, Input};
+use conclave_consensus::common::types::ReplicaId;
+use conclave_consensus::host::{ReplicaEvent, ReplicaHost};
+use parking_lot::Mutex;
+use std::sync::Arc;
+use tokio::sync::oneshot;
+
+/// The reply to an order. If it was not refused, the published status tells who leads now.
+pub(crate) type Outcome = Result<(), TransferRefusal>;
+
+/// The reason for a hand-over.
+#[derive(Clone, Copy)]
+pub(crate) enum Cause {
+    Stop,
+    /// The operator wants this replica to lead, or any other.
+    Transfer(Option<ReplicaId>),
+}
+
+/// The means to make a running replica transfer its leadership.
+#[derive(Clone)]
+pub struct Leadership(Arc<Mutex<Vec<Order>>>);
+
+/// Each order but that to stop has a connection, so the limit on those bounds them.
+struct Order {
+    /// `None` once the engine has taken the order.
+    cause: Option<Cause>,
+    reply: oneshot::Sender<Outcome>,
+}
+
+impl Leadership {
+    pub(crate) fn new() -> Self {
+        Self(Arc::default())
+    }
+
+    /// Orders a hand-over, and returns the receiver of its outcome.
+    pub(crate) fn hand_over(&self, cause: Cause) -> oneshot::Receiver<Outcome> {
+        let (reply, outcome) = oneshot::channel();
+        let mut orders = self.0.lock();
+        orders.retain(|order| !order.reply.is_closed());
+        orders.push(Order { cause: Some(cause), reply });
+        outcome
+    }
+
+    /// Replies to the orders that have ended, and gives the host the new ones. A step has to follow.
+    pub(crate) fn serve<E: Engine>(&self, host: &mut ReplicaHost<E>) {
+        let mut orders = self.0.lock();
+        for Order { cause, reply } in std::mem::take(&mut *orders) {
+            let outcome = match cause {
+                _ if reply.is_closed() => continue,
+                Some(Cause::Stop) => {
+                    host.handle(ReplicaEvent::Input(Input::TransferLeadership));
+                    None
+                }
+                Some(Cause::Transfer(to)) => host.order_transfer(to).err().map(Err),
+                None => (!host.engine().is_handing_over()).then_some(Ok(())),
+            };
+            match outcome {
+                Some(outcome) => _ = reply.send(outcome),
+                None => orders.push(Order { cause: None, reply }),
+            }
+        }
+    }
+}

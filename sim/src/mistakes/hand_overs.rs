@@ -1,0 +1,55 @@
+//! The mistakes in planned stops, transfers and the yielding of far leaders.
+
+use super::unequal::of;
+use super::{Mistake, Shape, mistake};
+use crate::check::keeping;
+use crate::plan::unequal::Unequal::{
+    FarLeader, FeignedDistance, NamedLeader, OldRestart, RollingRestart, Transfer,
+};
+use crate::world::unequal::{HANDS_OVER, KEEPS_LEADER, LEADS_FROM_NEAR, NAMED_LEADS};
+use conclave_config::Protocol;
+
+pub(super) const ALL: &[Mistake] = &[
+    mistake(
+        "stopped-primary-awaited",
+        "backups wait for a primary that has closed its connections in order to stop",
+        &[HANDS_OVER],
+        &[of(OldRestart)],
+    ),
+    mistake(
+        "stopped-proposer-awaited",
+        "the turn of a replica that has stopped costs a timeout",
+        &[HANDS_OVER],
+        &[Shape { protocol: Protocol::Tendermint, ..of(RollingRestart) }],
+    ),
+    mistake(
+        "missing-successor-awaited",
+        "a hand-over waits for a successor that is not connected",
+        &[HANDS_OVER],
+        &[of(Transfer)],
+    ),
+    mistake(
+        "far-leader-stays",
+        "a far leader keeps the lead",
+        &[LEADS_FROM_NEAR],
+        &[of(FarLeader)],
+    ),
+    mistake(
+        "client-stays-with-former-leader",
+        "a client keeps writing to a leader that has handed over",
+        &[LEADS_FROM_NEAR],
+        &[Shape { protocol: Protocol::Raft, ..of(FarLeader) }],
+    ),
+    mistake(
+        "named-leader-yields",
+        "a far leader undoes the transfer by which an operator has named it",
+        &[NAMED_LEADS],
+        &[of(NamedLeader)],
+    ),
+    mistake(
+        "f-plus-one-find-a-leader-far",
+        "a liar and one distant peer make a leader yield",
+        &[KEEPS_LEADER, keeping::NAME],
+        &[of(FeignedDistance)],
+    ),
+];

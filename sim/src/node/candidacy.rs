@@ -1,0 +1,30 @@
+//! The candidacy that a simulated replica shows its peers, which is false if it lies.
+
+use super::Node;
+use crate::engine::Simulated;
+use crate::fabric::Fabric;
+use conclave_consensus::agreement::candidacy::Nomination;
+use conclave_consensus::agreement::engine::Engine as _;
+use conclave_consensus::common::types::ReplicaId;
+
+impl<E: Simulated> Node<E> {
+    /// Shows the peers its candidacy after a tick. Earlier releases have none.
+    pub(super) fn show_candidacy(&self, fabric: &mut Fabric) {
+        let Some(process) = self.process.as_ref().filter(|_| fabric.runs_newest(self.id)) else {
+            return;
+        };
+        let Some(mut candidacy) = process.replica.engine().candidacy() else { return };
+        if fabric.feigns_distance == Some(self.id) {
+            candidacy.quorum_ms = Some(0);
+        }
+        if self.traitor.is_some() && fabric.liars_nominate {
+            // Whenever it has lost the lead, it wants all turns but the last before its own to be skipped.
+            let mut nomination = Nomination::default();
+            (nomination.epoch, nomination.is_named) = (process.status.epoch, true);
+            nomination.view = process.status.view.saturating_sub(1);
+            nomination.successor = ReplicaId((self.id + fabric.n - 1) % fabric.n);
+            (candidacy.is_able, candidacy.nomination) = (true, Some(nomination));
+        }
+        fabric.candidacies.insert(self.id, candidacy);
+    }
+}
