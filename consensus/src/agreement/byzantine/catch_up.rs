@@ -32,16 +32,10 @@ pub(crate) struct Laggard<'a> {
 pub(super) struct Peer {
     pub(super) report: Option<Report>,
     reported_ms: Option<u64>,
-    /// Since when a fetch of one batch from this peer is in flight.
-    pub(super) busy_since_ms: Option<u64>,
     served: ByteRate,
     /// The peer asked for decided batches above this one.
     pub(super) owed: Option<Sequence>,
     pub(super) supplied_ms: Option<u64>,
-    /// How many bytes a second the peer sent in its last run, and until when that counts.
-    pub(super) pace: Option<(u64, u64)>,
-    /// The runs in a row that the peer was asked for and of which it sent nothing.
-    pub(super) runs_missed: u32,
     /// The last epoch whose end the peer was sent, and when.
     sent_end: Option<(Epoch, u64)>,
     sent_report_ms: Option<u64>,
@@ -49,32 +43,19 @@ pub(super) struct Peer {
     met_in: Epoch,
 }
 
-/// A run of decided batches that one peer was asked for.
-pub(super) struct DecidedFetch {
-    pub(super) from: ReplicaId,
-    pub(super) after: Sequence,
-    pub(super) asked_ms: u64,
-    /// When the last batch came. Excused time moves it forward.
-    pub(super) heard_ms: u64,
-    /// The time that does not count against the peer, because its bytes were arriving.
-    pub(super) excused_ms: u64,
-    /// Whether a second peer was asked for the end of the run.
-    pub(super) has_rival: bool,
-    /// The last batch that came from this peer in order, and the number and bytes of those.
-    pub(super) last: Sequence,
-    pub(super) batches: u64,
-    pub(super) bytes: usize,
-}
-
 #[derive(Default)]
 pub(super) struct CatchUp {
     pub(super) peers: BTreeMap<ReplicaId, Peer>,
-    /// The runs in flight: one, and at times its rival.
-    pub(super) runs: Vec<DecidedFetch>,
-    pub(super) turn: usize,
     /// Since when this replica lacks batches below the stable checkpoint.
     pub(super) behind_ms: Option<u64>,
     reported_ms: Option<u64>,
+}
+
+impl CatchUp {
+    /// The last STATUS of each peer, however old it is.
+    pub(super) fn reports(&self) -> impl Iterator<Item = (ReplicaId, &Report)> {
+        self.peers.iter().filter_map(|(id, peer)| Some((*id, peer.report.as_ref()?)))
+    }
 }
 
 impl<E: Hooks> Core<E> {
@@ -132,8 +113,8 @@ impl<E: Hooks> Core<E> {
 
     /// Tells a peer that has just connected what it may have missed.
     pub(crate) fn on_connected(engine: &mut E, peer: ReplicaId) {
+        engine.core_mut().fetcher.release(peer);
         if let Some(peer) = engine.core_mut().catch_up.peers.get_mut(&peer) {
-            peer.busy_since_ms = None;
             peer.report = None;
             peer.reported_ms = None;
         }

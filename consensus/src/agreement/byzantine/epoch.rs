@@ -246,9 +246,7 @@ impl<E: Hooks> Core<E> {
         self.checkpoints.start_epoch();
         self.backlog.void_above(last);
         self.early.clear();
-        for peer in self.catch_up.peers.values_mut() {
-            peer.busy_since_ms = None;
-        }
+        self.fetcher.release_all();
         self.epochs.ending = None;
         self.epochs.rejoins.clear();
         self.epochs.unable.retain(|member| self.membership.contains(*member));

@@ -47,7 +47,7 @@ impl<E: Hooks> Core<E> {
         let clock_ms = engine.request_clock();
         let core = engine.core_mut();
         let (base_ms, now_ms) = (core.base_timeout_ms(), core.now_ms);
-        if core.downlink.is_slow_for(base_ms) {
+        if core.fetcher.is_link_slow_for(base_ms) {
             core.timeout.last_slow_ms = Some(now_ms);
         }
         if !waits && core.queue.is_empty() {

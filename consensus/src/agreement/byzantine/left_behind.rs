@@ -8,9 +8,6 @@ use crate::agreement::engine::Effect;
 use crate::common::types::Sequence;
 use conclave_crypto::{mistake, reached};
 
-/// A peer is taken to lack the blocks after so many runs in a row of which it sent nothing.
-const RUNS_MISSED_MAX: u32 = 2;
-
 /// A replica asks for a state at the earliest when it has been below a stable checkpoint for this long. Milliseconds.
 const BEHIND_MS: u64 = 2_000;
 
@@ -31,7 +28,7 @@ impl<E: Hooks> Core<E> {
         }
         let Some(since_ms) = self.catch_up.behind_ms else {
             self.catch_up.behind_ms = Some(self.now_ms);
-            return self.catch_up.peers.values_mut().for_each(|peer| peer.runs_missed = 0);
+            return self.fetcher.forget_misses(None);
         };
         let least = self.delivered.next();
         if self.now_ms >= since_ms + BEHIND_MS
@@ -46,8 +43,7 @@ impl<E: Hooks> Core<E> {
     /// Whether a peer sends no blocks and no other does, or f+1 peers send none. Without the second case a faulty peer
     /// could hold this replica back by sending one block now and then.
     fn gets_no_blocks(&self, here: Sequence) -> bool {
-        let peers = self.catch_up.peers.values();
-        let lacking = peers.filter(|peer| peer.runs_missed >= RUNS_MISSED_MAX).count();
+        let lacking = self.fetcher.peers_without_blocks();
         let is_stalled = self.now_ms >= self.delivered_ms + BEHIND_MS;
         here == self.delivered
             && (lacking >= self.sizes().f_plus_one() || lacking > 0 && is_stalled)

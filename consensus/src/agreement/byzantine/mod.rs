@@ -11,7 +11,7 @@
 //! | `forks`                   | certified headers at heights that are not checkpoints here                |
 //! | `dispute`                 | CHECKPOINTs of f+1 voters that differ from the own ledger                 |
 //! | `catch_up`, `fetching`    | STATUS, what replicas that are behind are sent and ask for                |
-//! | `patience`                | whether fetches wait for the bytes that are arriving                      |
+//! | `fetcher`                 | whom they ask and when; how long arriving bytes delay that                |
 //! | `learned_timeout`         | the time that a leader gets, which grows on slow links                    |
 //! | `early`                   | votes that cannot be counted yet                                          |
 //! | `left_behind`             | a state in place of blocks that the peers have pruned                     |
@@ -35,12 +35,12 @@ mod dispute;
 mod early;
 mod echo;
 mod epoch;
+mod fetcher;
 mod fetching;
 mod forks;
 mod learned_timeout;
 mod left_behind;
 pub mod message;
-mod patience;
 mod probe;
 mod progress;
 mod reconfiguration;
@@ -55,13 +55,12 @@ use self::deliver::Backlog;
 use self::early::Early;
 use self::echo::Echo;
 use self::epoch::Epochs;
+use self::fetcher::Fetcher;
 use self::learned_timeout::LearnedTimeout;
 use self::message::{Decided, Report, Shared};
-use self::patience::Patience;
 use self::probe::Probe;
 use self::seats::Seats;
 use self::switch::Switching;
-use crate::agreement::downlink::Downlink;
 use crate::agreement::engine::{
     After, Committed, DecodeContext, Effect, Engine, JournalKey, Record, Reject, To, Verifier,
 };
@@ -90,7 +89,7 @@ pub(crate) use self::catch_up::Laggard;
 pub(crate) use self::deliver::UNEXECUTED_MAX;
 pub(crate) use self::echo::{highest_credible, unanimous};
 pub(crate) use self::epoch::EpochStart;
-pub(crate) use self::patience::PATIENCE_MS_MAX;
+pub(crate) use self::fetcher::PATIENCE_MS_MAX;
 pub use self::progress::{PastEpoch, Progress};
 pub(crate) use self::record::epoch_end_record;
 pub use self::record::{initial_records, rejoin_marker, unused_nonce_record};
@@ -239,11 +238,10 @@ pub(crate) struct Core<E: Hooks> {
     pub(crate) checkpoints: Checkpoints,
     pub(crate) marks: Marks,
     catch_up: CatchUp,
-    downlink: Downlink,
+    fetcher: Fetcher,
     round_trips: RoundTrips,
     /// The voters that have closed their connections in order to stop.
     pub(crate) stopped: BTreeSet<ReplicaId>,
-    patience: Patience,
     timeout: LearnedTimeout,
     early: BTreeMap<ReplicaId, Early<E::Message>>,
     epochs: Epochs,
@@ -305,7 +303,6 @@ impl<E: Hooks> Core<E> {
         core.now_ms += step;
         core.wall = wall;
         core.timeout.tick(core.base_timeout_ms(), core.now_ms);
-        core.downlink.tick(step);
         core.queue.on_tick(E::BATCHES_AWAITED, core.now_ms);
         core.tick_probe();
         Self::echo_checkpoint(engine);
@@ -315,8 +312,7 @@ impl<E: Hooks> Core<E> {
         core.tick_switch();
         core.tick_leavers();
         core.due.propose = true;
-        Self::tick_patience(engine, step);
-        engine.core_mut().excuse_runs(step);
+        Self::tick_fetcher(engine, step);
         Self::time_pending_change(engine);
         step
     }
@@ -363,7 +359,7 @@ impl<E: Hooks> Core<E> {
     pub(crate) fn observe_links(&mut self, links: &dyn Links, pace: &mut Pace) {
         self.queue.hold_large(pace.awaits_acknowledgements(links, self.id, &self.membership));
         let others = || self.membership.ids().filter(|id| *id != self.id);
-        self.downlink.observe(links, others());
+        self.fetcher.observe(links, others());
         self.round_trips.observe(links, others());
         self.timeout.disconnected = others().filter(|id| !links.is_connected(*id)).collect();
         let disconnected = self.timeout.disconnected.iter().copied();

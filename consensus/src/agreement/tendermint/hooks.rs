@@ -54,7 +54,7 @@ impl Hooks for Tendermint {
     /// This replica needs the batches of f liars before its turn, unless it misses that anyway.
     fn patience_ms(&self, lags_anyway: bool) -> u64 {
         let brief_ms = self.core.base_timeout_ms() / 4 / self.core.sizes().f().max(1) as u64;
-        if lags_anyway { PATIENCE_MS_MAX } else { brief_ms.min(PATIENCE_MS_MAX) }
+        if lags_anyway { PATIENCE_MS_MAX } else { brief_ms }
     }
 
     fn fetch_batches(&mut self) {

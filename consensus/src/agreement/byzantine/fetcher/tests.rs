@@ -1,0 +1,136 @@
+//! Tests the fetcher alone, on a link whose arriving bytes the test chooses.
+
+use super::{FETCH_MS, Fetcher, PATIENCE_MS_MAX, Timing, Urgency};
+use crate::agreement::links::Links;
+use crate::agreement::round_trips::RoundTrips;
+use crate::common::in_flight::Payload;
+use crate::common::quorum::Faults;
+use crate::common::types::{ReplicaId, Sequence};
+
+const PEERS: [ReplicaId; 3] = [ReplicaId(1), ReplicaId(2), ReplicaId(3)];
+const TICK_MS: u64 = 10;
+const TIMEOUT_MS: u64 = 1_000;
+
+/// A peer that sends 1 Mbit/s, and the time for which it has done so.
+struct Sender(Option<ReplicaId>, u64);
+
+impl Links for Sender {
+    fn is_connected(&self, _: ReplicaId) -> bool {
+        true
+    }
+
+    fn is_in_flight(&self, _: ReplicaId, _: &Payload) -> bool {
+        false
+    }
+
+    fn arriving_bytes(&self, peer: ReplicaId) -> u64 {
+        if self.0 == Some(peer) { self.1 * 125 } else { 0 }
+    }
+}
+
+struct Replica {
+    fetcher: Fetcher,
+    now_ms: u64,
+    round_trips: RoundTrips,
+    urgency: Urgency,
+}
+
+impl Replica {
+    fn new() -> Self {
+        let urgency = Urgency {
+            sizes: Faults::Byzantine.of(4),
+            delivered: Sequence(0),
+            reported: Sequence(0),
+            unstable: None,
+            wait_ms_max: u64::MAX,
+            lagging_wait_ms_max: u64::MAX,
+        };
+        Self { fetcher: Fetcher::default(), now_ms: 0, round_trips: RoundTrips::default(), urgency }
+    }
+
+    fn with<T>(&mut self, act: impl FnOnce(&mut Fetcher, Timing<'_>, &Urgency) -> T) -> T {
+        let (now_ms, round_trips) = (self.now_ms, &self.round_trips);
+        let timing = Timing { now_ms, base_ms: TIMEOUT_MS, learned_ms: TIMEOUT_MS, round_trips };
+        act(&mut self.fetcher, timing, &self.urgency)
+    }
+
+    fn tick(&mut self, sender: Option<ReplicaId>) {
+        self.now_ms += TICK_MS;
+        self.fetcher.observe(&Sender(sender, self.now_ms), PEERS.into_iter());
+        self.with(|fetcher, timing, urgency| fetcher.tick(timing, TICK_MS, urgency, 1 << 20));
+    }
+
+    fn ask(&mut self) -> Option<ReplicaId> {
+        self.with(|fetcher, timing, _| fetcher.ask_for_batch(timing, &PEERS, 0))
+    }
+
+    /// The time until it asks for a batch, while a peer sends a frame that never ends.
+    fn first_asks_at_ms(mut self) -> u64 {
+        loop {
+            self.tick(Some(PEERS[0]));
+            if self.ask().is_some() {
+                return self.now_ms;
+            }
+        }
+    }
+}
+
+#[test]
+fn each_peer_is_asked_for_one_batch_at_a_time() {
+    let mut replica = Replica::new();
+    assert_eq!([(); 4].map(|()| replica.ask().map(|it| it.0)), [Some(1), Some(2), Some(3), None]);
+    replica.fetcher.release(PEERS[1]);
+    assert_eq!([replica.ask(), replica.ask()], [Some(PEERS[1]), None]);
+    replica.now_ms += FETCH_MS;
+    assert_eq!(replica.ask(), Some(PEERS[0]));
+}
+
+#[test]
+fn arriving_bytes_delay_a_fetch_only_as_long_as_the_replica_can_afford() {
+    let first_asks_at_ms = |change: fn(&mut Urgency)| {
+        let mut replica = Replica::new();
+        change(&mut replica.urgency);
+        replica.first_asks_at_ms()
+    };
+    assert_eq!(first_asks_at_ms(|_| {}), PATIENCE_MS_MAX);
+    assert_eq!(first_asks_at_ms(|it| it.wait_ms_max = 250), 250);
+    assert_eq!(
+        first_asks_at_ms(|it| (it.wait_ms_max, it.reported) = (250, Sequence(5))),
+        PATIENCE_MS_MAX
+    );
+    assert_eq!(first_asks_at_ms(|it| it.unstable = Some(Sequence(8))), TICK_MS + TIMEOUT_MS);
+}
+
+#[test]
+fn a_slow_run_gets_one_rival_and_no_other_run_begins_beside_them() {
+    let mut replica = Replica::new();
+    let slow = replica.fetcher.ask_for_run(0, &PEERS, Sequence(0)).unwrap();
+    let mut rivals = Vec::new();
+    for tick in 1..=400 {
+        replica.tick(Some(slow));
+        let now_ms = replica.now_ms;
+        if tick % 100 == 0 {
+            replica.fetcher.on_decided(now_ms, (slow, Sequence(40)), Sequence(tick / 100), 125_000);
+        }
+        let failed = replica.with(|fetcher, timing, _| fetcher.end_overdue_runs(timing));
+        assert!(!failed.contains(&slow), "its bytes are arriving");
+        rivals.extend(
+            replica.fetcher.ask_rival(now_ms, PEERS.into_iter().map(|it| (it, Sequence(40)))),
+        );
+        assert_eq!(replica.fetcher.ask_for_run(now_ms, &PEERS, Sequence(0)), None);
+    }
+    assert!(matches!(rivals[..], [(rival, Sequence(30))] if rival != slow), "{rivals:?}");
+}
+
+#[test]
+fn a_peer_that_misses_two_runs_in_a_row_seems_to_lack_the_blocks() {
+    let mut replica = Replica::new();
+    for expected in [0, 1] {
+        replica.fetcher.ask_for_run(replica.now_ms, &PEERS[..1], Sequence(0)).unwrap();
+        replica.now_ms += FETCH_MS;
+        assert_eq!(replica.with(|fetcher, timing, _| fetcher.end_overdue_runs(timing)), PEERS[..1]);
+        assert_eq!(replica.fetcher.peers_without_blocks(), expected);
+    }
+    replica.fetcher.forget_misses(Some(PEERS[0]));
+    assert_eq!(replica.fetcher.peers_without_blocks(), 0);
+}
