@@ -27,10 +27,11 @@ pub(super) enum Step {
 /// The state of a timeout.
 #[derive(Clone, Copy)]
 enum Timer {
-    /// Its condition does not hold, or it runs.
+    /// Its condition does not hold.
     Quiet,
     /// Its condition holds for the first time.
     ToSchedule,
+    Running,
     Ended,
 }
 
@@ -70,7 +71,7 @@ impl Tendermint {
     /// Applies the first rule whose condition holds. Returns whether there was one.
     fn upon(&mut self) -> bool {
         use Step::{Precommit, Prevote, Propose};
-        use Timer::{Ended, ToSchedule};
+        use Timer::{Ended, Running, ToSchedule};
         const NIL: Digest = Statement::NIL;
         let round = self.round();
         match (self.step(), self.seen()) {
@@ -136,7 +137,7 @@ impl Tendermint {
                 self.precommit(NIL);
             }
             // After a quorum of nil prevotes this round has no lock of which the next proposer would have to hear.
-            (Precommit, Seen { precommit_timer: ToSchedule, nil_polka, .. })
+            (Precommit, Seen { precommit_timer: ToSchedule | Running, nil_polka, .. })
                 if (nil_polka || mistake!("precommit-timeout-always-skipped"))
                     && self.is_early_round() =>
             {
@@ -164,7 +165,8 @@ impl Tendermint {
         let timer = |holds: bool, since_ms: Option<u64>, length_ms: u64| match since_ms {
             None if holds => Timer::ToSchedule,
             Some(since_ms) if self.core.now_ms - since_ms >= length_ms => Timer::Ended,
-            None | Some(_) => Timer::Quiet,
+            Some(_) => Timer::Running,
+            None => Timer::Quiet,
         };
         let reached_by_quorum = |kind| height.tally.reached(round.number, kind) >= quorum;
         let certificate = height.certificate.as_ref().filter(|_| height.number <= self.core.high());

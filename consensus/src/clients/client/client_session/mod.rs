@@ -342,11 +342,8 @@ impl ClientSession {
         self.long_transfers.remove(&replica);
         self.epochs.on_disconnected(replica);
         self.lost(replica);
-        if self.config.faults == Faults::Crash {
-            // A replica hands over leadership before it stops, and a crashed one does not lead, so there is nothing to
-            // wait for.
-            self.resend_at_once(|pending| pending.sent_to == Some(replica), now_ms);
-        }
+        // A replica hands over before it stops, and a crashed one does not lead, so there is nothing to wait for.
+        self.resend_at_once(|pending| pending.sent_to == Some(replica), now_ms);
         self.drain()
     }
 
