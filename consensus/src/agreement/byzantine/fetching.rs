@@ -3,7 +3,7 @@
 //! A replica asks for a batch by its digest, first the peers that voted for it. Decided batches come in runs from a peer's ledger, each
 //! with its commit certificate, usable in any view and at any height. The [`Fetcher`] decides whom to ask, and when.
 
-use super::fetcher::{Fetcher, Timing, Urgency};
+use super::fetcher::{Fetcher, Search, Timing, Urgency};
 use super::message::{Decided, Report, Shared};
 use super::{BODIES_AHEAD, Core, Hooks};
 use crate::agreement::engine::{Effect, Reject, To};
@@ -42,21 +42,25 @@ impl<E: Hooks> Core<E> {
 
     // ---- one missing batch -----------------------------------------------------------------
 
-    /// Asks the next peer for a batch that `asked` peers were asked for already. Returns whether any peer was free.
+    /// Asks the next peer for a batch if that is due: those that have voted for it first, and the leader last.
     pub(crate) fn fetch_batch(
         &mut self,
-        sequence: Sequence,
-        digest: Digest,
+        (sequence, digest): (Sequence, Digest),
         voters: &BTreeSet<ReplicaId>,
-        asked: usize,
-    ) -> bool {
-        let others = self.membership.ids().filter(|peer| !voters.contains(peer));
-        let peers =
-            Vec::from_iter(voters.iter().copied().chain(others).filter(|it| *it != self.id));
+        leader: Option<ReplicaId>,
+        search: &mut Search,
+    ) {
+        let mut peers = Vec::from_iter(self.membership.ids().filter(|peer| *peer != self.id));
+        peers.sort_by_key(|peer| (Some(*peer) == leader, !voters.contains(peer)));
         let (fetcher, timing) = self.timed_fetcher();
-        let Some(peer) = fetcher.ask_for_batch(timing, &peers, asked) else { return false };
-        self.send_after(To::One(peer), Shared::FetchBatch { sequence, digest }, 0);
-        true
+        if let Some(peer) = fetcher.ask_for_batch(timing, &peers, search) {
+            self.send_after(To::One(peer), Shared::FetchBatch { sequence, digest }, 0);
+        }
+    }
+
+    /// Whether a batch of this peer is arriving.
+    pub(crate) fn is_sending(&self, peer: ReplicaId) -> bool {
+        self.fetcher.is_sending(peer)
     }
 
     pub(super) fn on_fetch_batch(
@@ -127,32 +131,37 @@ impl<E: Hooks> Core<E> {
         }
         let (fetcher, timing) = core.timed_fetcher();
         let is_idle = !fetcher.waits_for_link(timing) && core.is_stalled();
-        let here = Self::decided_here(engine);
-        engine.core_mut().ask_next(here, is_idle);
+        Self::ask_next(engine, is_idle);
     }
 
     /// Asks for the next run. Peers that are only a little ahead are asked only if nothing arrives by itself.
-    fn ask_next(&mut self, here: Sequence, idle: bool) {
+    fn ask_next(engine: &mut E, idle: bool) {
+        let (here, leader) = (Self::decided_here(engine), engine.leader());
+        let core = engine.core_mut();
         // The ledger may execute more slowly than batches come.
-        if !self.backlog.takes_a_run(here, self.delivered) {
+        if !core.backlog.takes_a_run(here, core.delivered) {
             return;
         }
         // A replica with an empty ledger first enters its peers' epoch, where it may learn of a state to fetch instead.
-        let is_empty = self.delivered == Sequence(0);
+        let is_empty = core.delivered == Sequence(0);
         // It then waits for the certificate of a peer's checkpoint, which that peer sends in reply to its STATUS.
-        let interval = self.limits.checkpoint_interval;
+        let interval = core.limits.checkpoint_interval;
         let lacks_certificate =
-            is_empty && self.configuration.is_governed() && self.low.0 <= interval;
+            is_empty && core.configuration.is_governed() && core.low.0 <= interval;
         let promises = |report: &Report| {
-            (report.epoch == self.epoch() || report.epoch > self.epoch() && !is_empty)
+            (report.epoch == core.epoch() || report.epoch > core.epoch() && !is_empty)
                 && !(lacks_certificate && report.stable.0 > interval)
                 && report.executed > here
                 && (idle || report.executed > here.plus(BODIES_AHEAD))
         };
-        let promising = self.catch_up.reports().filter(|(_, report)| promises(report));
-        let peers = Vec::from_iter(promising.map(|(id, _)| id));
-        if let Some(from) = self.fetcher.ask_for_run(self.now_ms, &peers, here) {
-            self.ask_decided(from, here);
+        let promising = core.catch_up.reports().filter(|(_, report)| promises(report));
+        let mut peers = Vec::from_iter(promising.map(|(id, _)| id));
+        // Of f+1 others one is correct, so the leader can be spared.
+        if peers.len() > core.sizes().f_plus_one() {
+            peers.retain(|peer| Some(*peer) != leader);
+        }
+        if let Some(from) = core.fetcher.ask_for_run(core.now_ms, &peers, here) {
+            core.ask_decided(from, here);
         }
     }
 
@@ -191,8 +200,7 @@ impl<E: Hooks> Core<E> {
         core.due.propose = true;
         let peer = (from, core.executed_by(from).unwrap_or_default());
         if core.fetcher.on_decided(core.now_ms, peer, sequence, decided.batch.bytes().len()) {
-            let here = Self::decided_here(engine);
-            engine.core_mut().ask_next(here, true);
+            Self::ask_next(engine, true);
         }
     }
 }

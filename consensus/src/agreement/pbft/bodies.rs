@@ -1,6 +1,7 @@
 //! Fetches the batch of a slot that votes name, and whose PRE-PREPARE has not come.
 
 use super::{Pbft, log};
+use crate::agreement::byzantine::Search;
 use crate::agreement::engine::Reject;
 use crate::common::message::Batch;
 use crate::common::types::{ReplicaId, Sequence};
@@ -34,23 +35,30 @@ impl Pbft {
         let instance = self.log.entry(sequence).or_default();
         if instance.wanted != Some(digest) {
             instance.wanted = Some(digest);
-            self.wants.insert(sequence, 0);
+            self.wants.insert(sequence, Search::default());
             self.fetch_bodies();
         }
     }
 
     /// Asks for missing batches, the lowest sequences first.
     pub(super) fn fetch_bodies(&mut self) {
-        self.wants.retain(|sequence, asked| {
+        let (primary, is_urgent) = (Some(self.primary()), self.needs_batches_at_once());
+        self.wants.retain(|sequence, search| {
             let Some(instance) = self.log.get(sequence) else { return false };
             let Some(digest) = instance.wanted else { return false };
             let votes = instance.prepares.iter().chain(&instance.commits);
             let voters = votes.filter(|(_, (voted, _))| *voted == digest).map(|(voter, _)| *voter);
-            if self.core.fetch_batch(*sequence, digest, &voters.collect(), *asked) {
-                *asked += 1;
+            if is_urgent {
+                search.hurry();
             }
+            self.core.fetch_batch((*sequence, digest), &voters.collect(), primary, search);
             true
         });
+    }
+
+    /// Whether a view change or this replica's own view waits for its missing batches.
+    pub(super) fn needs_batches_at_once(&self) -> bool {
+        !self.active || !self.changes.settled() || self.is_primary()
     }
 
     pub(super) fn on_body(&mut self, from: ReplicaId, sequence: Sequence, batch: Arc<Batch>) {

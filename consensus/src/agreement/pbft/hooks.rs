@@ -60,13 +60,20 @@ impl Hooks for Pbft {
         })
     }
 
-    /// A view change needs the batches at once. So may a peer's client: a lying primary can leave it one reply short, while too few
-    /// replicas suspect it.
+    /// A lying primary can leave a peer's client one reply short, while too few replicas suspect it. That peer has waited for a
+    /// timeout by then. A liar's SUSPECT therefore costs copies only where a batch takes longer than that.
     fn patience_ms(&self, _: bool) -> u64 {
-        let is_suspected =
-            self.is_suspected_by_a_peer() && !mistake!("suspected-primary-is-awaited");
-        let is_calm = self.active && self.changes.settled() && !is_suspected;
-        if is_calm && !self.is_primary() { PATIENCE_MS_MAX } else { 0 }
+        if self.needs_batches_at_once() {
+            0
+        } else if self.is_suspected_by_a_peer() && !mistake!("suspected-primary-is-awaited") {
+            self.core.learned_timeout_ms()
+        } else {
+            PATIENCE_MS_MAX
+        }
+    }
+
+    fn leader(&self) -> Option<ReplicaId> {
+        Some(self.primary())
     }
 
     fn fetch_batches(&mut self) {

@@ -64,7 +64,7 @@ use self::own_votes::Accounted;
 use self::signer::Signer;
 use self::suspect::Suspecting;
 use self::view_change::ViewChanges;
-use crate::agreement::byzantine::{self, Core, DUE_ROUNDS_MAX};
+use crate::agreement::byzantine::{self, Core, DUE_ROUNDS_MAX, Search};
 use crate::agreement::candidacy::{Candidacy, TransferRefusal};
 use crate::agreement::checkpoint_lag::CheckpointLag;
 use crate::agreement::engine::{
@@ -141,8 +141,8 @@ pub struct Pbft {
     next: Sequence,
     /// Everything up to here is decided or below h.
     decided_through: Sequence,
-    /// Slots whose `wanted` batch is missing, with how often it was asked for.
-    wants: BTreeMap<Sequence, usize>,
+    /// Slots whose `wanted` batch is missing.
+    wants: BTreeMap<Sequence, Search>,
 
     reserved: VecDeque<(Sequence, u64)>,
     /// How many bytes of batches this replica may have in flight as the primary.

@@ -13,32 +13,13 @@ use conclave_crypto::{mistake, reached};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// A missing batch is first asked for after the learned timeout divided by this: votes often overtake their proposal.
-const FIRST_FETCH_DIVISOR: u64 = 50;
-/// The next peer is asked after the learned timeout divided by this.
-const NEXT_FETCH_DIVISOR: u64 = 10;
-
-/// A batch that is missing.
-pub(super) struct Fetch {
-    due_ms: u64,
-    asked: usize,
-}
-
 impl Tendermint {
     /// Asks for the batches that a certificate or a polka names, one peer at a time.
     pub(super) fn fetch_missing(&mut self) {
         let missing = self.missing_batches();
         self.fetches.retain(|name, _| missing.contains_key(name));
-        let (now_ms, timeout_ms) = (self.core.now_ms, self.core.learned_timeout_ms());
-        for ((height, digest), holders) in missing {
-            let first = Fetch { due_ms: now_ms + timeout_ms / FIRST_FETCH_DIVISOR, asked: 0 };
-            let fetch = self.fetches.entry((height, digest)).or_insert(first);
-            if now_ms >= fetch.due_ms
-                && self.core.fetch_batch(height, digest, &holders, fetch.asked)
-            {
-                fetch.due_ms = now_ms + timeout_ms / NEXT_FETCH_DIVISOR;
-                fetch.asked += 1;
-            }
+        for (name, holders) in missing {
+            self.core.fetch_batch(name, &holders, None, self.fetches.entry(name).or_default());
         }
     }
 

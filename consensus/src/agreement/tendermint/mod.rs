@@ -40,7 +40,6 @@ mod signing;
 mod stopping;
 mod tally;
 
-use self::catch_up::Fetch;
 use self::deciding::Decision;
 use self::height::Height;
 use self::message::{Message, PREVOTE, PROPOSAL};
@@ -48,7 +47,7 @@ use self::own_votes::NewestVotes;
 use self::record::Position;
 use self::stopping::Stop;
 use crate::agreement::byzantine::message::Shared;
-use crate::agreement::byzantine::{Core, DUE_ROUNDS_MAX, Due, epoch_end_record};
+use crate::agreement::byzantine::{Core, DUE_ROUNDS_MAX, Due, Search, epoch_end_record};
 use crate::agreement::candidacy::TransferRefusal;
 use crate::agreement::checkpoint_lag::CheckpointLag;
 use crate::agreement::engine::{
@@ -103,7 +102,7 @@ pub struct Tendermint {
     /// Those of them that are absent only because they have stopped.
     away: BTreeSet<ReplicaId>,
     stop: Option<Stop>,
-    fetches: BTreeMap<(Sequence, Digest), Fetch>,
+    fetches: BTreeMap<(Sequence, Digest), Search>,
     /// How many bytes this replica's next batch may have.
     pace: Pace,
     checkpoint_lag: CheckpointLag,

@@ -4,7 +4,7 @@
 //! distance and the learned timeout, and they pause while bytes arrive.
 //!
 //! # Invariants
-//! 1. Each peer is asked for one single batch at a time.
+//! 1. Each peer is asked for one single batch at a time, and has its time to reply before the next is asked for the same.
 //! 2. One run is in flight at a time, or two of different peers that are rivals (`runs`).
 //! 3. While the fetcher is patient, it asks for no single batch if the link is occupied.
 //! 4. Arriving bytes delay a fetch for at most [`PATIENCE_MS_MAX`] between two deliveries (`patience`).
@@ -27,6 +27,26 @@ use std::collections::BTreeMap;
 
 /// An unanswered fetch is tried with the next peer after this. Milliseconds.
 const FETCH_MS: u64 = 400;
+
+/// A missing batch is first asked for after the learned timeout divided by this: votes often overtake their proposal.
+const FIRST_ASK_DIVISOR: u64 = 50;
+/// The next peer is asked after the learned timeout divided by this.
+const NEXT_ASK_DIVISOR: u64 = 10;
+
+/// The search for one missing batch.
+#[derive(Default)]
+pub(crate) struct Search {
+    /// When the next peer may be asked; `None` before the search has begun.
+    due_ms: Option<u64>,
+    asked: usize,
+}
+
+impl Search {
+    /// Lets the next peer be asked at once.
+    pub(crate) fn hurry(&mut self) {
+        self.due_ms = Some(0);
+    }
+}
 
 /// The fetches of one replica.
 #[derive(Default)]
@@ -95,25 +115,36 @@ impl Fetcher {
         self.downlink.is_slow_for(timeout_ms)
     }
 
+    /// Whether a batch of this peer is arriving at the pace of a slow link, or more quickly.
+    pub(super) fn is_sending(&self, peer: ReplicaId) -> bool {
+        self.downlink.is_sending(peer)
+    }
+
     /// Whether further fetches wait, because the link is slow and may well carry the missing batch already.
     pub(super) fn waits_for_link(&self, timing: Timing<'_>) -> bool {
         self.patience.holds() && self.is_link_occupied(timing)
     }
 
-    /// Chooses the peer to ask now for a single batch, if any. `peers` take turns, and `asked` of them have had theirs.
+    /// Chooses the peer to ask now for a single batch, if any. `peers` take turns.
     pub(super) fn ask_for_batch(
         &mut self,
         timing: Timing<'_>,
         peers: &[ReplicaId],
-        asked: usize,
+        search: &mut Search,
     ) -> Option<ReplicaId> {
-        if self.waits_for_link(timing) {
+        let Timing { now_ms, learned_ms, .. } = timing;
+        let due_ms = *search.due_ms.get_or_insert(now_ms + learned_ms / FIRST_ASK_DIVISOR);
+        if now_ms < due_ms || self.waits_for_link(timing) {
             return None;
         }
-        let (earlier, later) = peers.split_at(asked.checked_rem(peers.len())?);
+        let (earlier, later) = peers.split_at(search.asked.checked_rem(peers.len())?);
         let peer =
             *later.iter().chain(earlier).find(|peer| !self.awaits_batch_of(timing, **peer))?;
-        self.sources.entry(peer).or_default().asked_ms = Some(timing.now_ms);
+        self.sources.entry(peer).or_default().asked_ms = Some(now_ms);
+        *search = Search {
+            due_ms: Some(now_ms + learned_ms / NEXT_ASK_DIVISOR),
+            asked: search.asked + 1,
+        };
         Some(peer)
     }
 

@@ -1,6 +1,6 @@
 //! Tests the fetcher alone, on a link whose arriving bytes the test chooses.
 
-use super::{FETCH_MS, Fetcher, PATIENCE_MS_MAX, Timing, Urgency};
+use super::{FETCH_MS, Fetcher, PATIENCE_MS_MAX, Search, Timing, Urgency};
 use crate::agreement::links::Links;
 use crate::agreement::round_trips::RoundTrips;
 use crate::common::in_flight::Payload;
@@ -61,7 +61,9 @@ impl Replica {
     }
 
     fn ask(&mut self) -> Option<ReplicaId> {
-        self.with(|fetcher, timing, _| fetcher.ask_for_batch(timing, &PEERS, 0))
+        let mut search = Search::default();
+        search.hurry();
+        self.with(|fetcher, timing, _| fetcher.ask_for_batch(timing, &PEERS, &mut search))
     }
 
     /// The time until it asks for a batch, while a peer sends a frame that never ends.
@@ -83,6 +85,18 @@ fn each_peer_is_asked_for_one_batch_at_a_time() {
     assert_eq!([replica.ask(), replica.ask()], [Some(PEERS[1]), None]);
     replica.now_ms += FETCH_MS;
     assert_eq!(replica.ask(), Some(PEERS[0]));
+}
+
+#[test]
+fn a_late_proposal_and_each_peer_get_their_time_before_the_next_is_asked() {
+    let (mut replica, mut search, mut asked) = (Replica::new(), Search::default(), Vec::new());
+    while replica.now_ms < 300 {
+        let peer =
+            replica.with(|fetcher, timing, _| fetcher.ask_for_batch(timing, &PEERS, &mut search));
+        asked.extend(peer.map(|peer| (replica.now_ms, peer.0)));
+        replica.tick(None);
+    }
+    assert_eq!(asked, [(20, 1), (120, 2), (220, 3)]);
 }
 
 #[test]
