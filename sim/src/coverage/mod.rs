@@ -290,6 +290,7 @@ pub const MARKS: &[Mark] = &[
     raft("a leader hands over before a change that it cannot order"),
     rare("a far leader yields", RAFT),
     tendermint("a proposer that has stopped is absent"),
+    rare("a proposer gets more time for a large request", TENDERMINT),
     raft("a follower takes no switch without its operator's consent"),
     raft("a change of voters is overwritten"),
     raft("a replica learns from the list of replicas that it was removed"),

@@ -7,8 +7,8 @@
 //!
 //! An outage doubles it too, and should not slow down the next failover. So once nothing has waited long for a while, the timeout
 //! falls to what was needed meanwhile. After a slow transfer it does not, because small requests would then reset it before each new
-//! attempt at a large one: it only halves, after a long time in which no further leader has failed. A leader's timer never pauses while
-//! bytes arrive, because a liar can send them arbitrarily slowly.
+//! attempt at a large one: it only halves, after a long time in which no further leader has failed. Arriving bytes cannot take its
+//! place, because a liar can send them for ever.
 
 use super::{Core, Hooks};
 use crate::common::types::ReplicaId;

@@ -54,6 +54,16 @@ impl RequestQueue {
         Some(Arc::clone(&pending.request))
     }
 
+    /// The bytes of the largest request that is its client's oldest; 0 if all of those are small.
+    pub(crate) fn largest_head_bytes(&self) -> usize {
+        self.lanes
+            .values()
+            .filter_map(large_head)
+            .map(|it| it.request.wire_bytes())
+            .max()
+            .unwrap_or(0)
+    }
+
     /// Restarts the timers of the large requests that the leader may not know of. `clock_ms` is on the request clock.
     pub(crate) fn excuse_unreminded(&mut self, clock_ms: u64) {
         let reminded = self.reminder.filter(|it| it.is_sent).map(|it| it.arrival);

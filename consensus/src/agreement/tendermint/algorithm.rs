@@ -181,7 +181,7 @@ impl Tendermint {
             proposal: round.proposal.clone(),
             has_work,
             nil_polka: height.tally.nil(round.number, PREVOTE) >= quorum,
-            propose_timer: timer(has_work, round.propose_ms, timeout_ms),
+            propose_timer: timer(has_work, round.propose_ms, timeout_ms + round.excused_ms),
             prevote_timer: timer(reached_by_quorum(PREVOTE), round.prevote_ms, timeout_ms / 4),
             precommit_timer: timer(
                 reached_by_quorum(PRECOMMIT),
@@ -280,7 +280,7 @@ impl Tendermint {
     fn is_valid(&mut self, batch: &Batch) -> bool {
         let has_polka = self.height.polkas.values().any(|it| it.statement.digest == batch.digest())
             || self.height.round.proposal.as_ref().is_some_and(|it| it.polka.is_some());
-        if !self.core.is_timely(batch, self.propose_timeout_ms()) {
+        if !self.core.is_timely(batch, self.propose_timeout_ms() + self.height.round.excused_ms) {
             if !has_polka || mistake!("clock-checked-despite-polka") {
                 let reason = Reject::Protocol("a timestamp far from our clock");
                 self.core.reject(self.proposer(), reason);

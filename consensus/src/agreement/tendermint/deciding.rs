@@ -126,7 +126,18 @@ impl Tendermint {
                 self.core.keep_decided(&decision.certificate, &batch);
             }
         }
+        if self.height.number <= self.core.low {
+            self.overtaken = self.height.certificate.clone().or(self.overtaken.take());
+        }
         self.skip_through(self.core.low);
+    }
+
+    /// Takes the batch of a proposal that has come after its height ended here, if the ledger still needs it.
+    pub(super) fn take_overtaken(&mut self, batch: &Arc<Batch>) -> bool {
+        let certificate = self.overtaken.take_if(|it| it.statement.digest == batch.digest());
+        let is_kept = certificate.is_some_and(|it| self.core.keep_decided(&it, batch));
+        self.core.due.deliver |= is_kept;
+        is_kept
     }
 
     /// The commit certificate of a height of this epoch above the stable checkpoint.

@@ -182,7 +182,12 @@ impl Checker<'_> {
 
     /// The polka is not under the proposer's signature, so a proposal counts only on its proposer's own connection.
     fn proposal_head(&self, vote: &Vote) -> Result<(), Reject> {
-        self.height(&vote.statement)?;
+        let is_needed = vote.statement.sequence > self.progress().shared.delivered;
+        match self.height(&vote.statement) {
+            // On a slow link the votes and a checkpoint overtake the batch.
+            Err(Reject::Known) if is_needed => {}
+            checked => checked?,
+        }
         if self.proposer(&vote.statement) != self.0.from {
             return Err(Reject::Sender);
         }

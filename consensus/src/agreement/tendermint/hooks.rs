@@ -105,6 +105,7 @@ impl Hooks for Tendermint {
         (self.position, self.found_reserved) = (Position::start(core.epoch()), Sequence(0));
         self.newest = NewestVotes::default();
         self.decisions.clear();
+        self.overtaken = None;
         self.start_height(core.base.max(core.delivered).next());
     }
 

@@ -57,6 +57,7 @@ use crate::agreement::engine::{
 use crate::agreement::links::Links;
 use crate::agreement::lost_journals::{EchoOrder, EchoRefusal, EchoState};
 use crate::agreement::requests::Pace;
+use crate::agreement::statements::certificate::CommitCertificate;
 use crate::common::in_flight::Payload;
 use crate::common::membership::{Member, Membership};
 use crate::common::message::EpochEnd;
@@ -92,6 +93,8 @@ pub struct Tendermint {
     height: Height,
     /// The decided heights above the stable checkpoint.
     decisions: BTreeMap<Sequence, Decision>,
+    /// The decision of a height that a stable checkpoint has ended before its batch came. On a slow link that is still arriving.
+    overtaken: Option<Arc<CommitCertificate>>,
     /// The last round in which this replica signed. The journal's position may be behind it, within its reservation.
     position: Position,
     /// The reservation that the start found. Up to this height, votes of round 0 may have been cast before.
@@ -146,7 +149,8 @@ impl Tendermint {
     }
 
     fn on_tick(&mut self, monotonic_ms: u64, wall: Timestamp) {
-        Core::tick(self, monotonic_ms, wall);
+        let step_ms = Core::tick(self, monotonic_ms, wall);
+        self.excuse_proposer(step_ms);
         self.tick_stops();
         if !self.may_vote() || !self.has_work() {
             self.height.round.propose_ms = None;

@@ -6,11 +6,14 @@
 use super::Tendermint;
 use super::message::{Message, PROPOSAL, Proposal};
 use crate::agreement::engine::{Reject, To};
-use crate::agreement::requests::{self, Offered, Origin};
+use crate::agreement::requests::{self, Offered, Origin, slow_link_ms};
 use crate::common::message::{Batch, Change, SignedRequest};
 use crate::common::types::{ReplicaId, Sequence, View};
 use conclave_crypto::{mistake, reached};
 use std::sync::Arc;
+
+/// The most base timeouts that a proposer gains while its proposal is arriving.
+const EXCUSED_TIMEOUTS_MAX: u64 = 4;
 
 impl Tendermint {
     /// Takes requests from clients of this replica, or from the replica itself.
@@ -51,11 +54,28 @@ impl Tendermint {
         }
     }
 
+    /// Pauses the proposer's timer while its bytes arrive and a large request waits. Otherwise each round would send that request again,
+    /// until one is long enough. A liar gains the time that a slow link needs for that request, and no more than a few timeouts.
+    pub(super) fn excuse_proposer(&mut self, step_ms: u64) {
+        if self.height.round.proposal.is_some() || !self.core.is_sending(self.proposer()) {
+            return;
+        }
+        let bytes = self.core.queue.largest_head_bytes() * (self.core.sizes().n() - 1);
+        let most_ms = slow_link_ms(bytes).min(EXCUSED_TIMEOUTS_MAX * self.core.base_timeout_ms());
+        let round = &mut self.height.round;
+        if round.excused_ms < most_ms {
+            reached!("a proposer gets more time for a large request");
+            round.excused_ms += step_ms;
+        }
+    }
+
     /// Whether three quarters of the proposer's time have passed without a proposal.
     fn is_proposal_late(&self) -> bool {
         let (round, late_ms) = (&self.height.round, self.propose_timeout_ms() / 4 * 3);
         round.proposal.is_none()
-            && round.propose_ms.is_some_and(|it| self.core.now_ms - it >= late_ms)
+            && round
+                .propose_ms
+                .is_some_and(|it| self.core.now_ms - it >= late_ms + round.excused_ms)
     }
 
     /// Sends the proposer one large request shortly before its time is up. Otherwise a client or liar that leaves out the proposer

@@ -62,7 +62,9 @@ impl Tendermint {
             return Some(message);
         }
         if height < current {
-            self.core.reject(from, Reject::Known);
+            if !matches!(&message, Message::Proposal(late) if self.take_overtaken(&late.batch)) {
+                self.core.reject(from, Reject::Known);
+            }
             return None;
         }
         // A STATUS is up to a second old. A replica that caught up only that far would never reach a busy cluster.

@@ -114,6 +114,7 @@ impl Tendermint {
             newest: NewestVotes::default(),
             absent: Arc::default(),
             away: Default::default(),
+            overtaken: None,
             stop: None,
             fetches: BTreeMap::new(),
             pace: Pace::new(core.limits.batch_bytes_max, 1),
