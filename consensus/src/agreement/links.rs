@@ -13,6 +13,11 @@ pub trait Links {
     /// Whether that connection has taken this payload, and the peer has not acknowledged it yet.
     fn is_in_flight(&self, peer: ReplicaId, payload: &Payload) -> bool;
 
+    /// Whether that holds for any payload.
+    fn has_in_flight(&self, _peer: ReplicaId) -> bool {
+        false
+    }
+
     /// While a [bulky](super::engine::Engine::bulky) message of this peer is partly here: the bytes that have arrived of it, and of
     /// those directly before it. Otherwise 0.
     fn arriving_bytes(&self, _peer: ReplicaId) -> u64 {

@@ -486,6 +486,10 @@ impl Links for PeerMeshHandle {
         self.of_peer(peer, |live| live.in_flight.contains(payload))
     }
 
+    fn has_in_flight(&self, peer: ReplicaId) -> bool {
+        self.of_peer(peer, |live| !live.in_flight.is_empty())
+    }
+
     fn arriving_bytes(&self, peer: ReplicaId) -> u64 {
         self.of_peer(peer, |live| live.transfers.arriving.load(Ordering::Relaxed))
     }

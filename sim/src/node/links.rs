@@ -71,6 +71,10 @@ impl Links for PeerLinks {
         self.0.get(usize::from(peer.0))?.candidacy
     }
 
+    fn has_in_flight(&self, peer: ReplicaId) -> bool {
+        self.0.get(usize::from(peer.0)).is_some_and(|link| !link.in_flight.is_empty())
+    }
+
     fn is_in_flight(&self, peer: ReplicaId, payload: &Payload) -> bool {
         self.0.get(usize::from(peer.0)).is_some_and(|link| link.in_flight.contains(payload))
     }

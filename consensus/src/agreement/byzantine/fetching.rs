@@ -116,6 +116,7 @@ impl<E: Hooks> Core<E> {
 
     /// Asks one peer for decided batches while a peer says that it has more.
     pub(super) fn fetch_decided(engine: &mut E) {
+        let leader = engine.leader();
         let core = engine.core_mut();
         if core.checkpoints.installing() || core.rolled_back {
             return;
@@ -125,7 +126,8 @@ impl<E: Hooks> Core<E> {
             // It is not asked again before its next STATUS.
             core.catch_up.peers.entry(failed).and_modify(|peer| peer.report = None);
         }
-        let heights = core.catch_up.reports().map(|(id, report)| (id, report.executed));
+        let others = core.catch_up.reports().filter(|(id, _)| Some(*id) != leader);
+        let heights = others.map(|(id, report)| (id, report.executed));
         if let Some((rival, after)) = core.fetcher.ask_rival(core.now_ms, heights) {
             core.ask_decided(rival, after);
         }
@@ -155,12 +157,8 @@ impl<E: Hooks> Core<E> {
                 && (idle || report.executed > here.plus(BODIES_AHEAD))
         };
         let promising = core.catch_up.reports().filter(|(_, report)| promises(report));
-        let mut peers = Vec::from_iter(promising.map(|(id, _)| id));
-        // Of f+1 others one is correct, so the leader can be spared.
-        if peers.len() > core.sizes().f_plus_one() {
-            peers.retain(|peer| Some(*peer) != leader);
-        }
-        if let Some(from) = core.fetcher.ask_for_run(core.now_ms, &peers, here) {
+        let peers = Vec::from_iter(promising.map(|(id, _)| id));
+        if let Some(from) = core.fetcher.ask_for_run(core.now_ms, &peers, leader, here) {
             core.ask_decided(from, here);
         }
     }

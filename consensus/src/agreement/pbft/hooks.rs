@@ -196,7 +196,9 @@ impl Hooks for Pbft {
         let Laggard { id, report, stuck, arrives } = *peer;
         self.help_with_view(id, report);
         self.resend_echo(id, report);
-        if stuck && self.active && report.active && report.view == self.view {
+        // On a full link a backup seems stuck while it waits for a batch. Copies of the later ones would only delay that.
+        let is_stuck = arrives || (stuck && !self.receiving.contains(&id));
+        if is_stuck && self.active && report.active && report.view == self.view {
             let patience_ms = if arrives { 0 } else { self.core.base_timeout_ms() / 2 };
             self.resend_votes(id, report, patience_ms);
         }

@@ -153,6 +153,8 @@ pub struct Pbft {
     changes: ViewChanges,
     successors: Successors,
     hand_over: HandOver,
+    /// The backups to which proposals of this primary are in flight.
+    receiving: BTreeSet<ReplicaId>,
     accounted: Accounted,
 
     due: Due,
@@ -308,6 +310,8 @@ impl Engine for Pbft {
         let Core { id, membership, now_ms, .. } = &self.core;
         let others = membership.ids().filter(|it| it != id);
         self.successors.observe(links, (*id, others), membership.sizes().quorum(), *now_ms);
+        let backups = membership.ids().filter(|_| self.is_primary());
+        self.receiving = backups.filter(|it| links.has_in_flight(*it)).collect();
     }
 
     fn compare_headers(&mut self, header_at: &HeaderLookup<'_>) {

@@ -76,6 +76,7 @@ impl Pbft {
             changes: ViewChanges::default(),
             successors: Default::default(),
             hand_over: Default::default(),
+            receiving: Default::default(),
             accounted: Accounted::default(),
             due: Due::default(),
             journaled: Sequence(0),

@@ -46,11 +46,12 @@ impl Fetcher {
     }
 
     /// Chooses the peer to ask for the batches after this one, unless a run is in flight. `peers` have them, and take turns, without
-    /// those that were much slower than the others lately.
+    /// those that were much slower than the others lately. The leader is asked only if all others have lately sent nothing.
     pub(crate) fn ask_for_run(
         &mut self,
         now_ms: u64,
         peers: &[ReplicaId],
+        leader: Option<ReplicaId>,
         after: Sequence,
     ) -> Option<ReplicaId> {
         if self.has_run() {
@@ -60,7 +61,9 @@ impl Fetcher {
         let best = peers.iter().filter_map(pace).max().unwrap_or(0);
         let quick =
             peers.iter().filter(|peer| pace(peer).is_none_or(|it| it * SLOW_FACTOR >= best));
-        let offers = Vec::from_iter(quick.map(|peer| (*peer, after)));
+        let has_other = quick.clone().any(|peer| Some(*peer) != leader && pace(peer) != Some(0));
+        let chosen = quick.filter(|peer| !has_other || Some(**peer) != leader);
+        let offers = Vec::from_iter(chosen.map(|peer| (*peer, after)));
         self.begin_run(now_ms, &offers).map(|(peer, _)| peer)
     }
 

@@ -118,7 +118,7 @@ fn arriving_bytes_delay_a_fetch_only_as_long_as_the_replica_can_afford() {
 #[test]
 fn a_slow_run_gets_one_rival_and_no_other_run_begins_beside_them() {
     let mut replica = Replica::new();
-    let slow = replica.fetcher.ask_for_run(0, &PEERS, Sequence(0)).unwrap();
+    let slow = replica.fetcher.ask_for_run(0, &PEERS, None, Sequence(0)).unwrap();
     let mut rivals = Vec::new();
     for tick in 1..=400 {
         replica.tick(Some(slow));
@@ -131,7 +131,7 @@ fn a_slow_run_gets_one_rival_and_no_other_run_begins_beside_them() {
         rivals.extend(
             replica.fetcher.ask_rival(now_ms, PEERS.into_iter().map(|it| (it, Sequence(40)))),
         );
-        assert_eq!(replica.fetcher.ask_for_run(now_ms, &PEERS, Sequence(0)), None);
+        assert_eq!(replica.fetcher.ask_for_run(now_ms, &PEERS, None, Sequence(0)), None);
     }
     assert!(matches!(rivals[..], [(rival, Sequence(30))] if rival != slow), "{rivals:?}");
 }
@@ -140,11 +140,23 @@ fn a_slow_run_gets_one_rival_and_no_other_run_begins_beside_them() {
 fn a_peer_that_misses_two_runs_in_a_row_seems_to_lack_the_blocks() {
     let mut replica = Replica::new();
     for expected in [0, 1] {
-        replica.fetcher.ask_for_run(replica.now_ms, &PEERS[..1], Sequence(0)).unwrap();
+        replica.fetcher.ask_for_run(replica.now_ms, &PEERS[..1], None, Sequence(0)).unwrap();
         replica.now_ms += FETCH_MS;
         assert_eq!(replica.with(|fetcher, timing, _| fetcher.end_overdue_runs(timing)), PEERS[..1]);
         assert_eq!(replica.fetcher.peers_without_blocks(), expected);
     }
     replica.fetcher.forget_misses(Some(PEERS[0]));
     assert_eq!(replica.fetcher.peers_without_blocks(), 0);
+}
+
+#[test]
+fn the_leader_is_asked_for_a_run_only_after_the_others_have_sent_nothing() {
+    let (mut replica, leader) = (Replica::new(), Some(PEERS[1]));
+    let asked = [(); 4].map(|()| {
+        let peer = replica.fetcher.ask_for_run(replica.now_ms, &PEERS, leader, Sequence(0));
+        replica.now_ms += FETCH_MS;
+        replica.with(|fetcher, timing, _| fetcher.end_overdue_runs(timing));
+        peer
+    });
+    assert_eq!(asked.iter().position(|peer| *peer == leader), Some(3), "{asked:?}");
 }

@@ -52,7 +52,6 @@ use crate::common::bundle::Salts;
 use crate::common::epoch_chain::{ChainError, EpochChain, EpochLink, MemberKeys};
 use crate::common::message::{Request, ResultEntry, SignedRequest};
 use crate::common::outcome::Outcome;
-use crate::common::quorum::Faults;
 use crate::common::size::Size;
 use crate::common::types::{Epoch, ReplicaId, SessionId};
 use conclave_crypto::SigningError;
