@@ -25,6 +25,7 @@ mod following;
 mod frames;
 mod gateway;
 mod governance_commands;
+mod hand_overs;
 mod help;
 mod invoices;
 mod keys;

@@ -12,9 +12,6 @@ use std::time::{Duration, Instant};
 /// a new leader reaches.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
-/// The log message of a leader that another replica replaced before it stopped, without an election timeout.
-const HANDED_OVER: &str = "another replica leads";
-
 fn started(replicas: usize) -> Cluster {
     Cluster::start_with(&Setup { replicas, ..Setup::raft() })
 }
@@ -188,44 +185,6 @@ fn nothing_acknowledged_is_lost_when_all_are_killed_at_once() {
     load.wait_for_more(200);
     let acknowledged = load.finish();
     audit::every_replica_has(&mut cluster, &acknowledged);
-}
-
-#[test]
-fn in_a_rolling_restart_each_leader_hands_over_before_it_stops() {
-    let mut cluster = started(3);
-    let load = Workload::start(cluster.client_home(0), "load", 8);
-    load.wait_for_more(100);
-    let began = Instant::now();
-    for _ in 0..cluster.nodes.len() {
-        let leader = cluster.primary();
-        let before = cluster.nodes[leader].log_text().matches(HANDED_OVER).count();
-        cluster.nodes[leader].stop();
-        let after = cluster.nodes[leader].log_text().matches(HANDED_OVER).count();
-        assert_eq!(after, before + 1, "the leader stopped without handing over");
-        load.wait_for_more(50);
-        cluster.nodes[leader].start();
-        cluster.wait_ready();
-        load.wait_for_more(50);
-    }
-    let acknowledged = load.finish();
-    println!("writes paused {} ms", acknowledged.longest_pause_from(began).as_millis());
-    audit::every_replica_has(&mut cluster, &acknowledged);
-}
-
-#[test]
-fn an_operator_lets_another_replica_lead() {
-    let cluster = started(3);
-    let leader = cluster.primary();
-    let transfer = |node: &Node| {
-        let home = node.home.to_string_lossy().into_owned();
-        command::run(&binaries::conclave_node(), ["transfer-leadership", "--home", &home])
-    };
-    transfer(&cluster.nodes[leader]).succeeds();
-    let next = cluster.primary();
-    assert_ne!(next, leader);
-    transfer(&cluster.nodes[leader]).exits(4).says(&["leads, not this one"]);
-    cluster.conclave(0, &["put", "k", "1"]).succeeds();
-    assert_eq!(cluster.primary(), next, "one order moves the leadership once");
 }
 
 #[test]

@@ -224,7 +224,7 @@ impl Month {
 
     fn restart_and_prune(&mut self) {
         for id in 0..3 {
-            // Only the leader of a Raft cluster has anything to hand over.
+            // Only a leader has anything to hand over.
             let handover =
                 self.server(id).attempt("conclave-node transfer-leadership --home replica");
             assert!([0, 4].contains(&handover.code), "{}", handover.stderr);

@@ -21,8 +21,10 @@ const NEW_LEADER: Duration = Duration::from_secs(4);
 /// A module may cross the slow link once for each replica, and its leader may be replaced for that.
 const MODULE_TRANSFER: Duration = Duration::from_secs(8);
 
-static STEPS: [Step; 14] = [
+static STEPS: [Step; 15] = [
     Step::new("restarts its replica", replicas::restart, NEW_LEADER),
+    Step::new("is given the lead", replicas::take_lead, NEW_LEADER)
+        .when(|world, index| replicas::leader(world).is_some_and(|it| it != index)),
     Step::new("kills its replica", replicas::kill, NEW_LEADER),
     Step::new("loses its disk", replicas::lose_disk, NEW_LEADER).when(replicas::may_lose_ledger),
     Step::new("and another member lose their disks", replicas::lose_two_disks, NEW_LEADER)

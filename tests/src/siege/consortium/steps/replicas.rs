@@ -20,6 +20,26 @@ pub(super) fn restart(world: &mut World, index: usize) {
     world.members[index].restart_after(|member| member.node.stop());
 }
 
+/// The index of the member whose replica leads, if one does.
+pub(super) fn leader(world: &World) -> Option<usize> {
+    let leads = |role: &str| ["primary", "leader"].contains(&role);
+    world
+        .members
+        .iter()
+        .position(|it| it.node.status().is_ok_and(|it| it["role"].as_str().is_some_and(leads)))
+}
+
+/// The leader's operator names this member. That is refused if the member lags, or if the lead has moved meanwhile.
+pub(super) fn take_lead(world: &mut World, index: usize) {
+    let Some(leader) = leader(world) else { return };
+    let order = format!(
+        "conclave-node transfer-leadership --home replica --to {}",
+        world.members[index].id
+    );
+    let outcome = world.members[leader].server.attempt(&order);
+    assert!([0, 4].contains(&outcome.code), "{}", outcome.stderr);
+}
+
 pub(super) fn kill(world: &mut World, index: usize) {
     let down = Duration::from_millis(world.random.random_range(0..DOWN_MS_MAX));
     world.members[index].restart_after(|member| {
