@@ -42,7 +42,7 @@ impl<E: Hooks> Core<E> {
 
     // ---- one missing batch -----------------------------------------------------------------
 
-    /// Asks the next peer for a batch if that is due: those that have voted for it first, and the leader last.
+    /// Asks the next peer for a batch if that is due: those that have voted for it first, the leader after all others that run.
     pub(crate) fn fetch_batch(
         &mut self,
         (sequence, digest): (Sequence, Digest),
@@ -51,7 +51,8 @@ impl<E: Hooks> Core<E> {
         search: &mut Search,
     ) {
         let mut peers = Vec::from_iter(self.membership.ids().filter(|peer| *peer != self.id));
-        peers.sort_by_key(|peer| (Some(*peer) == leader, !voters.contains(peer)));
+        let is_gone = |peer| self.stopped.contains(&peer);
+        peers.sort_by_key(|peer| (is_gone(*peer), Some(*peer) == leader, !voters.contains(peer)));
         let (fetcher, timing) = self.timed_fetcher();
         if let Some(peer) = fetcher.ask_for_batch(timing, &peers, search) {
             self.send_after(To::One(peer), Shared::FetchBatch { sequence, digest }, 0);
