@@ -79,7 +79,7 @@ pub fn repeats_a_name(json: &str) -> bool {
 /// JSON with U+FFFD for each half of a surrogate pair, since parsers refuse a whole object that has one in a name.
 #[must_use]
 pub fn without_lone_surrogates(json: &str) -> Cow<'_, str> {
-    replace_escapes(json.into(), |_| false)
+    if json.contains('\\') { replace_escapes(json.into(), |_| false) } else { json.into() }
 }
 
 /// Replaces each escape that is half of a surrogate pair, or that `is_refused`.

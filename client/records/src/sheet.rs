@@ -152,8 +152,8 @@ impl Sheet {
         let mut flaw =
             flaw.or((self.columns.irregular > irregular).then_some("field without a cell"));
         for field in fields.iter_mut().flatten() {
-            let is_too_large = field.parse::<f64>().is_ok_and(f64::is_infinite)
-                && field.ends_with(|it: char| it.is_ascii_digit());
+            let is_too_large = field.ends_with(|it: char| it.is_ascii_digit())
+                && field.parse::<f64>().is_ok_and(f64::is_infinite);
             let is_cut = make_fit(field);
             let is_marked = field.strip_prefix('\'').is_some_and(|it| {
                 it.parse::<f64>().is_ok() || it.strip_prefix('+').is_some_and(is_digits)
@@ -221,14 +221,25 @@ pub fn text(bytes: &[u8]) -> String {
 
 /// Makes a cell inert and short enough. Returns whether it was cut.
 fn make_fit(cell: &mut String) -> bool {
-    *cell = inert(cell);
+    if !is_plain(cell) {
+        *cell = inert(cell);
+    }
     let end = (CELL_BYTES_MAX..cell.len()).find(|at| cell.is_char_boundary(*at));
     end.map(|end| cell.replace_range(end.., "…")).is_some()
+}
+
+/// A quick test for the usual cell, which [`inert`] leaves as it is. The control characters beyond ASCII begin with the byte 0xc2.
+fn is_plain(cell: &str) -> bool {
+    cell.starts_with(|it: char| it.is_ascii_alphanumeric())
+        && cell.bytes().all(|it| !it.is_ascii_control() && it != b';' && it != 0xc2)
 }
 
 /// Marks a string that a spreadsheet would change by reading it as a number, such as a postcode. Other strings of digits can be
 /// summed, since `import` makes such strings of a sheet's numbers.
 fn kept_as_text(string: String) -> String {
+    if string.starts_with(char::is_alphabetic) {
+        return string;
+    }
     let digits = string.trim_start_matches(['+', '-']);
     let changes = string.contains(['e', 'E'])
         || (!string.contains('.')
@@ -354,5 +365,14 @@ mod tests {
             serde_json::Value::from_iter((0..1000).map(|it| (it.to_string(), it))).to_string();
         assert_eq!(columns.cells(wide.as_bytes())[4], wide);
         assert_eq!((columns.names().len(), columns.irregular), (COLUMNS_MAX, 2));
+    }
+
+    #[test]
+    fn no_character_makes_a_cell_pass_for_plain_that_has_to_change() {
+        for character in char::MIN..='\u{ffff}' {
+            for cell in [format!("{character}=1"), format!("a{character}=1")] {
+                assert!(!is_plain(&cell) || inert(&cell) == cell, "{cell:?}");
+            }
+        }
     }
 }
