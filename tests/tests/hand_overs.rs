@@ -7,7 +7,7 @@ use conclave_tests::{Cluster, Outcome, Setup, Workload, audit, binaries, command
 const TIMEOUT_MS: u64 = 120_000;
 
 /// The log message of a leader that another replica has replaced before it stopped.
-const HANDED_OVER: &str = "another replica leads";
+pub(crate) const HANDED_OVER: &str = "another replica leads";
 
 fn transfer(node: &Node, more: &[&str]) -> Outcome {
     let home = node.home.to_string_lossy();

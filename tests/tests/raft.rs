@@ -1,9 +1,10 @@
 //! Clusters that run Raft: the same commands as with PBFT, and the differences.
 
+use crate::hand_overs::HANDED_OVER;
 use conclave_config::Protocol;
 use conclave_node::storage::Kind;
 use conclave_tests::node::Node;
-use conclave_tests::{Cluster, Setup, Workload, audit, binaries, command, wait};
+use conclave_tests::{Cluster, Setup, Workload, audit, wait};
 use serde_json::Value;
 use std::fs;
 use std::time::{Duration, Instant};
