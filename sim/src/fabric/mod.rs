@@ -314,7 +314,7 @@ pub struct Fabric {
     pub junk: BTreeMap<u16, u64>,
     /// The round-trip time that connections between replicas report, if their ends were not moved apart.
     pub round_trip_ms: u64,
-    /// A liar that makes its connections seem long, and claims to be near its quorum.
+    /// A liar that makes its connection to replica 0 seem long, and claims to be near its quorum.
     pub feigns_distance: Option<u16>,
     /// The candidacy that each replica shows.
     pub candidacies: BTreeMap<u16, Candidacy>,

@@ -141,7 +141,7 @@ impl Fabric {
     #[must_use]
     pub fn round_trip_to(&self, id: u16, peer: u16) -> u64 {
         let added = self.links.far.get(&(id.into(), peer.into())).map_or(0, |by| 2 * by / 1000);
-        let feigned = if self.feigns_distance == Some(peer) { FEIGNED_MS } else { 0 };
+        let feigned = if id == 0 && self.feigns_distance == Some(peer) { FEIGNED_MS } else { 0 };
         self.round_trip_ms + added + feigned
     }
 
