@@ -193,7 +193,7 @@ impl Audience {
             return Err(Failure::new(ExitCode::Io, format!("{PROGRAM} is not installed")));
         };
         let leads = self.story.protocol.rotates() || self.cluster.primary().await? == id;
-        // While nobody writes, the others do not miss a primary that restarts.
+        // A liar that leads must not be exposed while the lead is still on its way back to it.
         let _paused = self.story.traffic.pause().await;
         let node = &mut self.cluster.nodes[id];
         node.stop().await?;
@@ -201,12 +201,12 @@ impl Audience {
         // A replica that does not lead proposes no batches, so it lies about checkpoints.
         node.arguments = if leads { Vec::new() } else { vec!["--attack", "checkpoints"] };
         node.start()?;
-        // Writes stay paused until then.
         self.until_it_votes(id).await;
-        Ok(if leads {
-            "its replica now proposes different contents for one block"
-        } else {
-            "its replica now signs two different states of the ledger for one block"
-        })
+        if !leads {
+            return Ok("its replica now signs two different states of the ledger for one block");
+        }
+        // The replica has handed over at its stop.
+        self.story.give_lead(&mut self.cluster, id).await?;
+        Ok("its replica now proposes different contents for one block")
     }
 }

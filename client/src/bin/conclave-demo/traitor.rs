@@ -1,12 +1,13 @@
 //! The step of the story in which the leading replica lies, and the others prove it by what it signed.
 
-use conclave_client::cli::for_demo::{Cluster, Writers, check_evidence, find_program};
+use conclave_client::cli::for_demo::{Cluster, Writers, check_evidence, find_program, run_node};
 use conclave_client::cli::output::Failure;
 use conclave_client::text::thousands;
 use conclave_config::genesis;
 use conclave_consensus::agreement::evidence::Proven;
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::time::Duration;
 
 use super::custody::TAKER;
 use super::slides;
@@ -15,8 +16,9 @@ use super::story::{LOAD_AFTER, ORGANIZATIONS, Story, count_written, leads_now, w
 /// The program of a replica that lies; it is installed with `conclave-node`.
 pub(super) const PROGRAM: &str = "conclave-traitor";
 
-/// The most attempts to replace the leading replica by a traitor that leads in its place.
-const TRIES: usize = 6;
+/// The most attempts to transfer the lead to a traitor, and the pause after each.
+const TRIES: usize = 40;
+const TRY_PAUSE: Duration = Duration::from_millis(250);
 
 /// The replicas that must not be expelled: that of the organization whose client serves the page, and that of the
 /// shipment's holder.
@@ -93,9 +95,8 @@ impl Story {
         self.stage.done(slides::skipped(&reason), &format!("skipped: {reason}"))
     }
 
-    /// Replaces the leading replica by a traitor. The replica is stopped in order and while nobody writes, so that the
-    /// traitor goes on leading; where replicas propose in turn, its turn comes anyway. Returns its number, which
-    /// is none of `spared`.
+    /// Replaces the leading replica by a traitor, or the next in turn that is not `spared`, and lets the traitor lead.
+    /// Returns its number.
     pub(super) async fn traitor_leads(
         &mut self,
         cluster: &mut Cluster,
@@ -103,40 +104,35 @@ impl Story {
         arguments: &[&'static str],
         spared: &[usize],
     ) -> Result<usize, Failure> {
+        let mut id = cluster.primary().await?;
+        while spared.contains(&id) {
+            id = (id + 1) % cluster.nodes.len();
+        }
+        let node = &mut cluster.nodes[id];
+        node.stop().await?;
+        node.use_program(program);
+        node.arguments = arguments.to_vec();
+        node.start()?;
+        self.stage.waiting("until the traitor leads");
+        cluster.all_caught_up("the traitor to be let in").await?;
+        self.give_lead(cluster, id).await?;
+        Ok(id)
+    }
+
+    /// Lets this replica lead, as the leader's operator would. Where replicas propose in turn, its turn comes anyway.
+    pub(super) async fn give_lead(&self, cluster: &mut Cluster, id: usize) -> Result<(), Failure> {
         for _ in 0..TRIES {
-            let mut id = cluster.primary().await?;
-            while spared.contains(&id) && self.protocol.rotates() {
-                id = (id + 1) % cluster.nodes.len();
+            let leader = cluster.primary().await?;
+            if leader == id || self.protocol.rotates() {
+                return Ok(());
             }
-            if spared.contains(&id) {
-                depose(cluster, id).await?;
-                continue;
-            }
-            cluster.nodes[id].stop().await?;
-            let honest = cluster.nodes[id].use_program(program);
-            cluster.nodes[id].arguments = arguments.to_vec();
-            cluster.nodes[id].start()?;
-            self.stage.waiting("until the traitor leads");
-            let all = cluster.all_caught_up("the traitor to be let in").await?;
-            if all.iter().any(|it| it.engine.takes_turns()) || cluster.primary().await? == id {
-                return Ok(id);
-            }
-            cluster.nodes[id].stop().await?;
-            cluster.nodes[id].use_program(&honest);
-            cluster.nodes[id].arguments.clear();
-            cluster.nodes[id].start()?;
-            cluster.all_caught_up("the replica to be itself again").await?;
+            let (home, to) = (cluster.nodes[leader].home.to_string_lossy(), id.to_string());
+            // The leader refuses until it has heard that a restarted replica has caught up.
+            run_node(&cluster.binary, &["transfer-leadership", "--home", &home, "--to", &to])?;
+            tokio::time::sleep(TRY_PAUSE).await;
         }
         Err(wrong("the traitor does not come to lead".to_owned()))
     }
-}
-
-/// Stops the primary until a write has made the others choose another.
-async fn depose(cluster: &mut Cluster, primary: usize) -> Result<(), Failure> {
-    cluster.nodes[primary].stop().await?;
-    cluster.clients[primary].put(b"berth/2", b"free").await?;
-    cluster.nodes[primary].start()?;
-    cluster.all_caught_up("the former primary to come back").await.map(drop)
 }
 
 /// Checks every evidence file of the other replicas offline. Returns what one of them proves, and how many replicas have one.
