@@ -245,6 +245,9 @@ impl Broken {
 
     fn depose(&mut self) {
         let primary = self.run().0.primary();
-        self.restart(&[primary], "conclave put k v --home client0");
+        // A primary that is stopped hands over, which is no trouble to report.
+        self.0.nodes[primary].kill();
+        self.sh("conclave put k v --home client0");
+        self.0.nodes[primary].start();
     }
 }

@@ -83,8 +83,13 @@ impl Fork {
             Cluster::start_with(&Setup::default().limit("view_change_timeout_ms", 60_000));
         let primary = cluster.primary();
         let [first, second, victim, bystander] = [0, 1, 2, 3].map(|it| (primary + it) % 4);
-        cluster.wait_settled(cluster.height());
-        cluster.stop_all();
+        // A primary hands over only if it stops while a quorum still runs.
+        let stop_all = |cluster: &mut Cluster| {
+            cluster.wait_settled(cluster.height());
+            [victim, second].iter().for_each(|id| cluster.nodes[*id].stop());
+            cluster.stop_all();
+        };
+        stop_all(&mut cluster);
         make_independent(&cluster, victim);
         let copy = |cluster: &Cluster, id| cluster.scratch(&format!("copy{id}"));
         for id in [first, second] {
@@ -93,8 +98,7 @@ impl Fork {
 
         start(&mut cluster, &[first, second, victim]);
         run(&cluster, OURS, "put k true --receipt true.json").succeeds();
-        cluster.wait_settled(cluster.height());
-        cluster.stop_all();
+        stop_all(&mut cluster);
 
         for id in [first, second] {
             cluster.nodes[id].restore(&copy(&cluster, id));
