@@ -60,16 +60,12 @@ impl Hooks for Pbft {
         })
     }
 
-    /// A lying primary can leave a peer's client one reply short, while too few replicas suspect it. That peer has waited for a
-    /// timeout by then. A liar's SUSPECT therefore costs copies only where a batch takes longer than that.
+    /// A peer's client may need the batches at once too: a lying primary can leave it one reply short, while too few replicas
+    /// suspect that primary.
     fn patience_ms(&self, _: bool) -> u64 {
-        if self.needs_batches_at_once() {
-            0
-        } else if self.is_suspected_by_a_peer() && !mistake!("suspected-primary-is-awaited") {
-            self.core.learned_timeout_ms()
-        } else {
-            PATIENCE_MS_MAX
-        }
+        let is_suspected =
+            self.is_suspected_by_a_peer() && !mistake!("suspected-primary-is-awaited");
+        if is_suspected || self.needs_batches_at_once() { 0 } else { PATIENCE_MS_MAX }
     }
 
     fn leader(&self) -> Option<ReplicaId> {
