@@ -133,7 +133,9 @@ impl Fetcher {
         search: &mut Search,
     ) -> Option<ReplicaId> {
         let Timing { now_ms, learned_ms, .. } = timing;
-        let due_ms = *search.due_ms.get_or_insert(now_ms + learned_ms / FIRST_ASK_DIVISOR);
+        let first_wait_ms =
+            if self.patience.is_urgent() { 0 } else { learned_ms / FIRST_ASK_DIVISOR };
+        let due_ms = *search.due_ms.get_or_insert(now_ms + first_wait_ms);
         if now_ms < due_ms || self.waits_for_link(timing) {
             return None;
         }

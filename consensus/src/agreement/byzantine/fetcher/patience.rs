@@ -50,12 +50,18 @@ pub(super) struct Patience {
     /// The checkpoint that lacks a quorum while this replica is behind, and since when.
     unstable: Option<(Sequence, u64)>,
     holds: bool,
+    is_urgent: bool,
 }
 
 impl Patience {
     /// Whether the link is slow, and this replica can afford to wait for it.
     pub(super) fn holds(&self) -> bool {
         self.holds
+    }
+
+    /// Whether others wait for this replica, so that it can afford no wait at all.
+    pub(super) fn is_urgent(&self) -> bool {
+        self.is_urgent
     }
 
     /// Lets a tick pass, during which the link was occupied for so long.
@@ -77,6 +83,7 @@ impl Patience {
         let lags_anyway = self.lags_anyway(timing, downlink, urgency);
         let wait_ms_max =
             if lags_anyway { urgency.lagging_wait_ms_max } else { urgency.wait_ms_max };
+        self.is_urgent = is_needed || wait_ms_max == 0;
         self.holds = timing.now_ms < self.slow_until_ms
             && !is_needed
             && (self.waited_ms < wait_ms_max.min(PATIENCE_MS_MAX)
