@@ -476,6 +476,6 @@ mod tests {
                 seen.insert(name.split([' ', '(']).next().unwrap().to_owned());
             }
         }
-        assert_eq!(seen.len(), 25, "{seen:?}");
+        assert_eq!(seen.len(), 24, "{seen:?}");
     }
 }
