@@ -21,8 +21,9 @@ fn the_checks_see_a_block_whose_process_died_before_it_could_report_it() {
         coordination: Switch::Always,
         ..short()
     };
-    let outcomes =
-        (0..300).map(|seed| run::seed(seed, &options)).inspect(|it| assert_eq!(it.violation, None));
+    let outcomes = (0..SEARCHED_MAX)
+        .map(|seed| run::seed(seed, &options))
+        .inspect(|it| assert_eq!(it.violation, None));
     let found = outcomes
         .filter(|it| it.marks.contains_key("a start finds a block that no process has reported"));
     assert_eq!(found.take(3).count(), 3);
@@ -32,7 +33,7 @@ fn the_checks_see_a_block_whose_process_died_before_it_could_report_it() {
 fn an_entry_is_in_every_block_that_has_its_root() {
     // Blocks 1 and 2 hold the same two requests, and the splicer moves an entry from one to the other.
     let options = Options { story: StoryChoice::Story("forgets-twice"), ..against("splicer") };
-    reaching("an entry is moved to another block with the same root", 4424, &options);
+    reaching("an entry is moved to another block with the same root", 3001, &options);
     reaching("a moved entry comes from a certified receipt", 5, &options);
 }
 

@@ -121,7 +121,8 @@ impl Visitor {
         prover.prove_values(&mut self.random)?;
         prover.check_lowest_anchor()?;
         for _ in 0..RECEIPTS_PER_VISIT {
-            if let Some(receipt) = node.unattested(Sequence(1 + self.random.below(tip.0))) {
+            // Another request than in the attested receipt, so that the splicer can move entries between the two kinds.
+            if let Some(receipt) = node.unattested(Sequence(1 + self.random.below(tip.0)), 1) {
                 prover.chain_receipt(&receipt, &self.pins, &mut self.states)?;
             }
         }
@@ -200,7 +201,7 @@ impl Visitor {
         members: &[Member],
     ) -> Result<(), String> {
         let (genesis, height) = (&roles.genesis, header.height);
-        let Some(bare) = sound.iter().find_map(|node| node.unattested(height)) else {
+        let Some(bare) = sound.iter().find_map(|node| node.unattested(height, 0)) else {
             return Ok(());
         };
         let epochs = self.chain.links_before(header.epoch).to_vec();
@@ -264,11 +265,11 @@ impl<E: Simulated> Node<E> {
         attested
     }
 
-    /// A request of a block, and always the same, as a receipt that nothing proves yet.
-    fn unattested(&self, height: Sequence) -> Option<Receipt> {
+    /// A request of a block as a receipt that nothing proves yet. It is always the same for one `turn`.
+    fn unattested(&self, height: Sequence, turn: usize) -> Option<Receipt> {
         let query = Query::Block { from: RequestPosition { height, index: 0 }, limit: 64 };
         let Reply::Block { entries, .. } = self.browse(&query)? else { return None };
-        let at = (height.0 as usize).checked_rem(entries.len())?;
+        let at = (height.0 as usize + turn).checked_rem(entries.len())?;
         let Entry { request, result, path, .. } = entries.into_iter().nth(at)?;
         let header = self.linked_header(height)?;
         Some(Receipt {

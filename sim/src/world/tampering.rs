@@ -115,8 +115,10 @@ impl Tamperer {
         let attested = self.attested.clone();
         self.attack(roles, &entry, |entry| {
             if entry.request.digest() != truth.request.digest() && entry.is_in(&header) {
-                reached!("an entry is moved to another block with the same root");
-                if !attested.contains(&entry.request.digest()) {
+                // Each block has only one attested receipt.
+                if attested.contains(&entry.request.digest()) {
+                    reached!("an entry is moved to another block with the same root");
+                } else {
                     reached!("a moved entry comes from a certified receipt");
                 }
             }
