@@ -41,11 +41,7 @@ fn an_entry_is_in_every_block_that_has_its_root() {
 fn a_stale_read_may_come_from_replicas_whose_state_roots_alone_are_wrong() {
     // In the story of split ledgers, the two wrong replicas execute a block and serve it before the others have it.
     let options = Options { story: StoryChoice::Story("split-ledgers"), ..short() };
-    reaching(
-        "only replicas with wrong state roots have the block of a stale read",
-        116_869_262,
-        &options,
-    );
+    reaching("only replicas with wrong state roots have the block of a stale read", 438, &options);
 }
 
 #[test]
@@ -60,7 +56,7 @@ fn a_rejoin_that_is_executed_after_its_epoch_has_ended_does_not_count_as_refused
 fn a_primary_is_not_found_slow_for_a_backlog_that_is_long_gone() {
     // Most samples were from the backlog after the faults, and the votes on a lease completed them ten seconds later.
     let options = Options { coordination: Switch::Always, ..short() };
-    reaching("a quick batch outweighs the slow samples before it", 415, &options);
+    reaching("a quick batch outweighs the slow samples before it", 496, &options);
 }
 
 #[test]
