@@ -282,7 +282,7 @@ fn one_seed_has_one_trace() {
     }
 }
 
-/// The kinds that no simulated run has. Tests of their own modules and of real clusters cover them.
+/// The kinds that none of these runs has. Tests of their own modules and of real clusters cover them.
 const BEYOND_A_RUN: [&str; 6] = [
     // These belong to histories, whose index no simulated replica builds.
     "Query::Changes",
@@ -290,9 +290,9 @@ const BEYOND_A_RUN: [&str; 6] = [
     "Query::Organizations",
     // A node serves it from its files, outside the core.
     "Query::Evidence",
-    // These need 256 KiB of changes in a feed, and a peer that exceeds its rate.
+    // These need 256 KiB of changes in a feed, and the bulk transfer of a trie of which whole subtrees are missing.
     "Demand::Acknowledge",
-    "TransferMessage::Busy",
+    "TransferMessage::AskSubtrees",
 ];
 
 /// The first seeds of a default hunt, most of which are short.
