@@ -283,16 +283,15 @@ fn one_seed_has_one_trace() {
 }
 
 /// The kinds that none of these runs has. Tests of their own modules and of real clusters cover them.
-const BEYOND_A_RUN: [&str; 6] = [
+const BEYOND_A_RUN: [&str; 5] = [
     // These belong to histories, whose index no simulated replica builds.
     "Query::Changes",
     "Query::Deleted",
     "Query::Organizations",
     // A node serves it from its files, outside the core.
     "Query::Evidence",
-    // These need 256 KiB of changes in a feed, and the bulk transfer of a trie of which whole subtrees are missing.
+    // It needs 256 KiB of changes in a feed.
     "Demand::Acknowledge",
-    "TransferMessage::AskSubtrees",
 ];
 
 /// The first seeds of a default hunt, most of which are short.

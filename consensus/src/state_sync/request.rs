@@ -21,7 +21,9 @@ pub(super) fn next_request(
     if bulk && let Some(request) = rows(queue, id, height).or_else(|| subtrees(queue, id, height)) {
         return request;
     }
-    let parts = queue.split_off(queue.len().saturating_sub(WANTS_MAX));
+    // A whole subtree waits for a request of its own, which brings more than its top.
+    let is_plain = |part: &mut Part| !bulk || part.subtree_rows().is_none();
+    let parts = Vec::from_iter(queue.extract_if(queue.len().saturating_sub(WANTS_MAX).., is_plain));
     let wants = parts.iter().map(Part::want).collect();
     (parts, TransferMessage::Request(TransferRequest { id, height, wants }))
 }
