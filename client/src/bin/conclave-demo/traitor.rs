@@ -121,6 +121,7 @@ impl Story {
 
     /// Lets this replica lead, as the leader's operator would. Where replicas propose in turn, its turn comes anyway.
     pub(super) async fn give_lead(&self, cluster: &mut Cluster, id: usize) -> Result<(), Failure> {
+        let mut refusal = Vec::new();
         for _ in 0..TRIES {
             let leader = cluster.primary().await?;
             if leader == id || self.protocol.rotates() {
@@ -128,10 +129,12 @@ impl Story {
             }
             let (home, to) = (cluster.nodes[leader].home.to_string_lossy(), id.to_string());
             // The leader refuses until it has heard that a restarted replica has caught up.
-            run_node(&cluster.binary, &["transfer-leadership", "--home", &home, "--to", &to])?;
+            let transfer = ["transfer-leadership", "--home", &home, "--to", &to];
+            refusal = run_node(&cluster.binary, &transfer)?.stderr;
             tokio::time::sleep(TRY_PAUSE).await;
         }
-        Err(wrong("the traitor does not come to lead".to_owned()))
+        let refusal = String::from_utf8_lossy(&refusal);
+        Err(wrong(format!("the traitor does not come to lead: {}", refusal.trim())))
     }
 }
 
