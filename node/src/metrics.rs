@@ -143,6 +143,8 @@ pub struct Metrics {
     pub blocks: Counter,
     /// Requests executed, refusals included.
     pub requests: Counter,
+    /// Bytes of the executed batches.
+    pub(crate) executed_bytes: Counter,
     /// The metrics of the journal's writes.
     pub journal: JournalMetrics,
     /// The writes of the ledger that are in flight.
@@ -215,6 +217,7 @@ impl Default for Metrics {
             checked_late: Counter::default(),
             blocks: Counter::default(),
             requests: Counter::default(),
+            executed_bytes: Counter::default(),
             indexed: Gauge::default(),
             journal: JournalMetrics::default(),
             ledger_disk: LedgerDisk::default(),
@@ -297,6 +300,11 @@ impl Metrics {
             m.indexed.clone(),
         );
         conclave.register("requests", "Requests executed, refusals included", m.requests.clone());
+        conclave.register(
+            "executed_bytes",
+            "Bytes of the executed batches",
+            m.executed_bytes.clone(),
+        );
         m.journal.register(conclave);
         conclave.register(
             "messages_sent",

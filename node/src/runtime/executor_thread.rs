@@ -321,6 +321,7 @@ impl<M: Send + 'static> ExecutorThread<M> {
 
     fn executed(&self, executed: &Executed) {
         self.shared.metrics.blocks.inc();
+        self.shared.metrics.executed_bytes.inc_by(executed.batch.bytes().len() as u64);
         let results = &executed.results;
         let refused = results.iter().filter(|result| Outcome::is_refusal(&result.outcome)).count();
         self.shared.metrics.answered(results.len() as u64, refused as u64);

@@ -20,6 +20,9 @@ use std::time::{Duration, Instant};
 /// The ledger counts as busy from this many requests a second on, as measured over at least this time.
 const BUSY: (f64, Duration) = (500.0, Duration::from_millis(100));
 
+/// So many bytes of batches count as one more request. A few large transactions a second keep a ledger just as busy.
+const BYTES_PER_REQUEST: u64 = 4_096;
+
 /// The index works for this long at a time by itself, and for this long when a query needs it.
 const SLICE: Duration = Duration::from_millis(10);
 const WANTED_SLICE: Duration = Duration::from_millis(100);
@@ -74,7 +77,7 @@ impl PastThread {
         shared: Arc<Shared>,
         clients: ClientEndpointHandle,
     ) -> Self {
-        let load = (Instant::now(), shared.metrics.requests.get(), false);
+        let load = (Instant::now(), executed(&shared), false);
         Self { queue, server, storage, shared, clients, load }
     }
 
@@ -113,7 +116,7 @@ impl PastThread {
     fn is_busy(&mut self) -> bool {
         let (since, before, _) = self.load;
         if since.elapsed() >= BUSY.1 {
-            let requests = self.shared.metrics.requests.get();
+            let requests = executed(&self.shared);
             let rate = (requests - before) as f64 / since.elapsed().as_secs_f64();
             self.load = (Instant::now(), requests, rate >= BUSY.0);
         }
@@ -172,4 +175,9 @@ impl PastThread {
         self.shared.metrics.indexed.set(index.through().0.cast_signed());
         Ok(end)
     }
+}
+
+/// The ledger's work so far, in requests.
+fn executed(Shared { metrics, .. }: &Shared) -> u64 {
+    metrics.requests.get() + metrics.executed_bytes.get() / BYTES_PER_REQUEST
 }
