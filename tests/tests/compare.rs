@@ -133,3 +133,30 @@ fn a_ledger_grows_with_random_keys_and_starts_again_after_a_kill() {
     assert!(growth["memory_bytes"].as_u64() > Some(1 << 20), "{growth}");
     assert!(growth["restart_s"].as_f64() > Some(0.0), "{growth}");
 }
+
+#[test]
+fn on_limited_links_a_leader_sends_no_more_than_its_uplink_carries() {
+    let probe =
+        ["--map-root-user", "--net", "/usr/sbin/tc", "qdisc", "add", "dev", "lo", "root", "htb"];
+    if !std::process::Command::new("unshare").args(probe).status().is_ok_and(|it| it.success()) {
+        return skipped("the comparison on limited links", "it needs tc and user namespaces");
+    }
+    let out = TempDir::new().unwrap();
+    compare(&[], out.path(), "--rounds 1 --warm-up 500ms --duration 1s --only links --members 4")
+        .succeeds();
+    // Each value of 512 bytes leaves the leader three times.
+    let (rows, most) = (rows(out.path()), 10e6 / 8.0 / 512.0 / 3.0);
+    for row in 2..4 {
+        let rate = rows[row]["first"]["median"].as_f64();
+        assert!(rate > Some(0.0) && rate < Some(1.2 * most), "{rows}");
+    }
+    assert!(std::fs::read_to_string(out.path().join("links.svg")).unwrap().contains("Tendermint"));
+}
+
+#[test]
+fn a_rolling_restart_loses_no_put() {
+    let out = TempDir::new().unwrap();
+    compare(&["PATH=/nonexistent"], out.path(), "--rounds 1 --only restarts").succeeds();
+    let rows = rows(out.path());
+    assert!((0..4).all(|row| rows[row]["first"]["median"].as_f64() > Some(0.0)), "{rows}");
+}

@@ -3,7 +3,7 @@
 //! That application is the lightest there is: it keeps its keys in memory, checks no signature and computes no state root.
 //! The clients are spread over all validators.
 
-use conclave_client::cli::for_demo::{Loops, Network, Process, log_to};
+use conclave_client::cli::for_demo::{Loops, Network, log_to};
 use conclave_client::cli::output::Failure;
 use conclave_config::ExitCode;
 use conclave_consensus::execution::kv::Operation;
@@ -23,9 +23,10 @@ use super::closed_loops;
 use super::figures::Sample;
 use super::grpc::Error;
 use super::http::Connection;
-use super::plan::{Case, Load, System};
-use super::program::{Installed, output_of};
+use super::plan::{Case, Load, System, VALUE_BYTES};
+use super::program::{Installed, Server, output_of};
 use super::relay::Relays;
+use super::restarts::{Balancer, Nodes};
 
 /// The ports of each validator, on a loopback address that it has to itself.
 const PEER_PORT: u16 = 26656;
@@ -61,6 +62,9 @@ const TUNED: &str = r#"
     storage.discard_abci_responses = true
 "#;
 
+/// In a rolling restart, it waits for a proposer as long as Conclave and etcd wait for a leader. Its default is 3 s.
+const RESTARTED: &str = "consensus.timeout_propose = '1s'\n";
+
 /// Clients that do not wait send so many transactions in one request.
 const FLOOD_BATCH: u64 = 100;
 
@@ -72,7 +76,7 @@ pub(super) struct Program(pub(super) Installed);
 
 /// The running validators. Dropping them kills their processes and removes their files.
 pub(super) struct Cluster {
-    validators: Vec<Process>,
+    validators: Vec<Server>,
     client_addresses: Vec<SocketAddr>,
     _relays: Relays,
     _network: Network,
@@ -108,12 +112,13 @@ impl Program {
             let peers = relays.tcp((*host, PEER_PORT).into())?;
             let clients = relays.tcp((*host, CLIENT_PORT).into())?;
             let tuning = if case.system == System::Comet { TUNED } else { "" };
+            let timeout = if case.load == Load::Restarts { RESTARTED } else { "" };
             let own = format!("p2p.laddr = 'tcp://{peers}'\nrpc.laddr = 'tcp://{clients}'");
-            configure(&home.join("config/config.toml"), &[COMMON, tuning, &own].concat())
+            configure(&home.join("config/config.toml"), &[COMMON, tuning, timeout, &own].concat())
                 .map_err(failed)?;
             let mut validator = self.command("start", &home);
             log_to(&mut validator, &log(id))?;
-            validators.push(Process::start(&mut validator)?);
+            validators.push(Server::start(validator)?);
         }
         let client_addresses = Vec::from_iter(hosts.iter().map(|it| (*it, CLIENT_PORT).into()));
         let cluster = Cluster {
@@ -155,7 +160,7 @@ fn configure(file: &Path, settings: &str) -> Result<(), Error> {
 
 impl Cluster {
     pub(super) fn processes(&self) -> Vec<u32> {
-        self.validators.iter().map(Process::id).collect()
+        self.validators.iter().map(Server::id).collect()
     }
 
     /// A request that fails ends the load, since the figures would be unfair to the server.
@@ -175,6 +180,14 @@ impl Cluster {
         };
         let measured = timeout(loops.warm_up + loops.duration + PATIENCE, run).await;
         measured.map_err(|_| failed("a request got no reply"))?.map_err(failed)
+    }
+
+    /// Restarts each validator once under steady puts.
+    pub(super) async fn restart_in_turn(&mut self) -> Result<Sample, Failure> {
+        let (nodes, balancer) = (self.client_addresses.clone(), Balancer::default());
+        let put_once = async |node, number| put_once(node, &format!("once/{number}")).await;
+        let put = async || balancer.put(&nodes, &put_once).await;
+        balancer.restart_all(self, nodes.len(), put).await
     }
 
     /// Sends transactions without waiting for them, and counts those that are committed.
@@ -221,19 +234,37 @@ impl Cluster {
     }
 
     async fn until_ready(&self) {
-        let mut attempts = 0;
         for address in &self.client_addresses {
-            let mut put = async || {
-                // The mempool refuses a transaction that it has seen.
-                attempts += 1;
-                let transaction = BASE64.encode(format!("first={attempts}").as_bytes());
-                commit(&mut Connection::open(*address).await?, &transaction).await
-            };
-            while put().await.is_err() {
-                sleep(POLL_INTERVAL).await;
-            }
+            until_served(*address, "first").await;
         }
     }
+}
+
+impl Nodes for Cluster {
+    async fn stop(&mut self, node: usize) -> Result<(), Failure> {
+        self.validators[node].stop().await
+    }
+
+    async fn start(&mut self, node: usize) -> Result<(), Failure> {
+        self.validators[node].start_again()?;
+        let served = timeout(PATIENCE, until_served(self.client_addresses[node], "again")).await;
+        served.map_err(|_| failed("a restarted validator does not serve"))
+    }
+}
+
+/// Waits until this validator has executed a put. The mempool refuses a transaction that it has seen, so `occasion` names the key.
+async fn until_served(validator: SocketAddr, occasion: &str) {
+    let mut attempts = 0;
+    while put_once(validator, &format!("{occasion}/{}/{attempts}", validator.ip())).await.is_err() {
+        attempts += 1;
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Makes one put, on a connection of its own.
+async fn put_once(validator: SocketAddr, key: &str) -> Result<(), Error> {
+    let transaction = BASE64.encode(format!("{key}={}", "v".repeat(VALUE_BYTES)).as_bytes());
+    commit(&mut Connection::open(validator).await?, &transaction).await
 }
 
 /// A put as the application takes it, `key=value`. It allows no `=` or `:` in either, so the value becomes letters.

@@ -18,9 +18,10 @@ use tempfile::TempDir;
 use super::figures::Sample;
 use super::grpc::Error;
 use super::open_loop::{self, STEADY_RATE};
-use super::plan::{Case, Load, Sizes};
+use super::plan::{Case, Load, Sizes, VALUE_BYTES};
 use super::program::output_of;
 use super::relay::Relays;
+use super::restarts::{Balancer, Nodes};
 use super::{POLL_INTERVAL, calls, closed_loops, coordination, etcd};
 
 /// The programs that are measured.
@@ -89,6 +90,13 @@ impl Cluster {
         Ok(started.elapsed())
     }
 
+    /// Restarts each replica once under steady puts. The client library finds the replicas that serve by itself.
+    pub(super) async fn restart_in_turn(&mut self) -> Result<Sample, Failure> {
+        let (client, replicas) = (self.connect(0)?, self.processes().len());
+        let put = async || Ok(client.put(b"bench/restart", &[0; VALUE_BYTES]).await.map(drop)?);
+        Balancer::default().restart_all(self, replicas, put).await
+    }
+
     pub(super) async fn load(
         &self,
         load: Load,
@@ -106,7 +114,7 @@ impl Cluster {
             }
             Load::Steady => self.put_at_rate(STEADY_RATE, 0..=0, loops).await,
             Load::Commands => self.commands(loops).await.map_err(load_failed),
-            Load::Requests | Load::Flood | Load::Unequal => {
+            Load::Requests | Load::Flood | Load::Unequal | Load::Restarts => {
                 Sample::of_testnet(&self.testnet.measure(loops).await?)
             }
             Load::Gateway => {
@@ -247,6 +255,16 @@ impl Cluster {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         Err(gateway_failed(&format!("it does not serve: {}", read(&log)?.trim())))
+    }
+}
+
+impl Nodes for Cluster {
+    async fn stop(&mut self, node: usize) -> Result<(), Failure> {
+        self.testnet.stop_replica(node).await
+    }
+
+    async fn start(&mut self, node: usize) -> Result<(), Failure> {
+        self.testnet.start_replica(node).await
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! The clients call the leader, which spares etcd a hop, and are counted by the recorder of `conclave bench`.
 
-use conclave_client::cli::for_demo::{Loops, Network, Process, log_to};
+use conclave_client::cli::for_demo::{Loops, Network, log_to};
 use conclave_client::cli::output::Failure;
 use conclave_config::ExitCode;
 use conclave_consensus::execution::kv::{Operation, Transaction};
@@ -24,9 +24,10 @@ use super::closed_loops;
 use super::figures::Sample;
 use super::grpc::{Connection, Error};
 use super::open_loop;
-use super::plan::Case;
-use super::program::Installed;
+use super::plan::{Case, VALUE_BYTES};
+use super::program::{Installed, Server};
 use super::relay::Relays;
+use super::restarts::{Balancer, Nodes};
 
 /// The most connections that the clients share.
 const CONNECTIONS_MAX: u32 = 16;
@@ -46,7 +47,7 @@ pub(super) struct Program(pub(super) Installed);
 
 /// The running nodes. Dropping them kills their processes and removes their files.
 pub(super) struct Cluster {
-    nodes: Vec<Process>,
+    nodes: Vec<Server>,
     client_addresses: Vec<SocketAddr>,
     relays: Relays,
     _network: Network,
@@ -93,7 +94,7 @@ impl Program {
                 .args(["--quota-backend-bytes", &QUOTA_BYTES.to_string()])
                 .args(["--logger", "zap", "--log-level", "error"]);
             log_to(&mut node, &log(id))?;
-            cluster.nodes.push(Process::start(&mut node)?);
+            cluster.nodes.push(Server::start(node)?);
             cluster.client_addresses.push(address);
         }
         cluster.leader().await.map_err(|error| {
@@ -106,7 +107,7 @@ impl Program {
 
 impl Cluster {
     pub(super) fn processes(&self) -> Vec<u32> {
-        self.nodes.iter().map(Process::id).collect()
+        self.nodes.iter().map(Server::id).collect()
     }
 
     pub(super) async fn load(&self, loops: &Loops) -> Result<Sample, Failure> {
@@ -125,6 +126,13 @@ impl Cluster {
         open_loop::run(rate, loops, put).await.map_err(failed)
     }
 
+    /// Restarts each node once under steady puts.
+    pub(super) async fn restart_in_turn(&mut self) -> Result<Sample, Failure> {
+        let (nodes, balancer) = (self.client_addresses.clone(), Balancer::default());
+        let put = async || balancer.put(&nodes, put_once).await;
+        balancer.restart_all(self, nodes.len(), put).await
+    }
+
     /// Waits until a node leads, and returns its address for clients.
     async fn leader(&self) -> Result<SocketAddr, Error> {
         let search = async {
@@ -139,6 +147,28 @@ impl Cluster {
         };
         timeout(PATIENCE, search).await.map_err(|_| "no node leads".into())
     }
+}
+
+impl Nodes for Cluster {
+    async fn stop(&mut self, node: usize) -> Result<(), Failure> {
+        self.nodes[node].stop().await
+    }
+
+    async fn start(&mut self, node: usize) -> Result<(), Failure> {
+        self.nodes[node].start_again()?;
+        let serves = async {
+            while put_once(self.client_addresses[node], 0).await.is_err() {
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+        };
+        timeout(PATIENCE, serves).await.map_err(|_| failed("a restarted node does not serve"))
+    }
+}
+
+/// Makes one put, on a connection of its own.
+async fn put_once(server: SocketAddr, number: usize) -> Result<(), Error> {
+    let put = Transaction::put(format!("once/{number}"), vec![0; VALUE_BYTES]);
+    write(&Connection::open(server).await?, puts(put)).await
 }
 
 /// Runs the loops on any server of etcd's API.

@@ -166,6 +166,9 @@ impl Figures {
                 match sample.cores() {
                     Some(cores) => eprintln!("{} cores", number(cores)),
                     None if case.load == Load::Flood => eprintln!("{rate}/s"),
+                    None if case.load == Load::Restarts => {
+                        eprintln!("longest wait {} ms", number(sample.max_ms.unwrap_or_default()));
+                    }
                     None => eprintln!("{rate}/s, p50 {p50} ms"),
                 }
                 self.runs.push(Run { case, round, sample });

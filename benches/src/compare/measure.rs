@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::figures::{Growth, Sample};
 use super::open_loop::{OCCASIONAL_WRITERS, STEADY_RATE};
 use super::plan::{Case, Load, Plan, System};
+use super::uplinks::Uplinks;
 use super::usage::{Readings, peak_memory};
 use super::{comet, conclave, etcd};
 
@@ -30,10 +31,21 @@ enum Cluster {
 impl Bench<'_> {
     /// Measures a new cluster once.
     pub(super) async fn run(&self, case: &Case) -> Result<Sample, Failure> {
-        let cluster = self.start(case).await?;
+        let uplinks = case.limited.then(Uplinks::new).transpose()?;
+        let mut cluster = self.start(case).await?;
+        if case.load == Load::Restarts {
+            return cluster.restart_in_turn().await;
+        }
         let times = |seconds| Duration::from_secs_f64(seconds) * case.duration_factor();
         let loops = case.loops(times(self.plan.warm_up_s), times(self.plan.duration_s));
-        cluster.load(case.load, &loops, self.plan).await
+        let (load, processes) = (cluster.load(case.load, &loops, self.plan), cluster.processes());
+        let Some(uplinks) = &uplinks else { return load.await };
+        tokio::select! {
+            // The limits are in place before the load begins.
+            biased;
+            Err(failure) = uplinks.limit(&processes) => Err(failure),
+            sample = load => Ok(Sample { usage: None, ..sample? }),
+        }
     }
 
     /// Measures a new cluster until it holds this many keys. After a failure, `growth` keeps the samples so far.
@@ -71,6 +83,14 @@ impl Cluster {
             Self::Conclave(it) => it.processes(),
             Self::Etcd(it) => it.processes(),
             Self::Comet(it) => it.processes(),
+        }
+    }
+
+    async fn restart_in_turn(&mut self) -> Result<Sample, Failure> {
+        match self {
+            Self::Conclave(it) => it.restart_in_turn().await,
+            Self::Etcd(it) => it.restart_in_turn().await,
+            Self::Comet(it) => it.restart_in_turn().await,
         }
     }
 

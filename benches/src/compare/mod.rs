@@ -3,8 +3,8 @@
 //!
 //! `plan` says which cases each row and plot needs, and the runner of `conclave bench --compare` measures them: each
 //! once in every round, on a new cluster. `measure` gives a case to its side, which is `conclave`, `etcd` or `comet`;
-//! `coordination` has the loads on watches, leases and locks, and `relay` makes hosts distant. `figures` holds the results,
-//! from which alone `table` and `plots` are made.
+//! `coordination` has the loads on watches, leases and locks, and `restarts` the rolling restart. `relay` makes hosts
+//! distant, and `uplinks` limits their links. `figures` holds the results, from which alone `table` and `plots` are made.
 
 mod calls;
 mod closed_loops;
@@ -21,14 +21,17 @@ mod plan;
 mod plots;
 mod program;
 mod relay;
+mod restarts;
 mod table;
+mod uplinks;
 mod usage;
 
-use clap::{Parser, ValueEnum as _};
+use clap::Parser;
 use conclave_client::cli::for_demo::{KeysOrder, Runner, alternate, note_build};
 use conclave_client::cli::output::{Failure, print};
 use conclave_client::text::parse_duration;
 use conclave_config::ExitCode;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
@@ -71,6 +74,9 @@ struct Arguments {
     /// The sizes of PBFT clusters in the plot of replicas
     #[arg(long, default_value = "4,7,16,31", value_delimiter = ',', value_name = "N,…")]
     replicas: Vec<usize>,
+    /// The sizes of the clusters on limited links
+    #[arg(long, default_value = "4,7,10", value_delimiter = ',', value_name = "N,…")]
+    members: Vec<usize>,
     #[command(flatten)]
     sizes: Sizes,
     /// The program of etcd [default: etcd, if it is installed]
@@ -83,7 +89,7 @@ struct Arguments {
     #[arg(long, value_name = "DIR")]
     baseline: Option<PathBuf>,
     /// Measures nothing, and makes table and plots from this figures.json
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["only", "rounds", "duration", "warm_up", "growth_keys", "replicas", "watchers", "write_rate", "leases", "etcd", "cometbft", "keys_order", "baseline"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["only", "rounds", "duration", "warm_up", "growth_keys", "replicas", "members", "watchers", "write_rate", "leases", "etcd", "cometbft", "keys_order", "baseline"])]
     from: Option<PathBuf>,
 }
 
@@ -100,6 +106,9 @@ pub fn main() -> std::process::ExitCode {
 }
 
 fn run(arguments: &Arguments) -> Result<(), Failure> {
+    if arguments.only.contains(&Part::Links) {
+        uplinks::enter_namespace()?;
+    }
     let out = &arguments.out;
     let runner = Runner::new(out)?;
     let figures = match &arguments.from {
@@ -131,8 +140,9 @@ async fn measure(arguments: &Arguments, runner: &Runner) -> Result<Figures, Fail
     let baseline = arguments.baseline.as_deref().map(conclave::Programs::in_directory);
     let plan = Plan {
         baseline: baseline.as_ref().map(conclave::Programs::version).transpose()?,
-        parts: if only.is_empty() { Part::value_variants().to_vec() } else { only.clone() },
+        parts: if only.is_empty() { Part::usual() } else { only.clone() },
         replicas: arguments.replicas.clone(),
+        members: BTreeSet::from_iter(&arguments.members).into_iter().copied().collect(),
         rounds: *rounds,
         warm_up_s: warm_up.as_secs_f64(),
         duration_s: duration.as_secs_f64(),

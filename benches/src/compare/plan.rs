@@ -16,6 +16,9 @@ pub(super) const GROWTH_VALUE_BYTES: usize = 64;
 /// The time to live of leases and locks.
 pub(super) const LEASE_TTL: Duration = Duration::from_secs(10);
 
+/// The most replicas that Conclave allows with Raft.
+const RAFT_REPLICAS_MAX: usize = 9;
+
 /// A row of the table or a plot, as `--only` names it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -66,6 +69,10 @@ pub(super) enum Part {
     Leases,
     /// The handover of a lock against a put
     Handover,
+    /// The longest wait of a put while each node in turn is restarted
+    Restarts,
+    /// Rows and a plot of throughput against members, each with a limited uplink. It needs user namespaces, so it has to be named
+    Links,
     /// Latency against throughput
     LatencyPlot,
     /// Throughput against the size of the ledger
@@ -126,6 +133,7 @@ impl System {
             reads,
             load,
             distant: false,
+            limited: false,
             baseline: false,
         }
     }
@@ -133,6 +141,11 @@ impl System {
     /// The same between distant hosts.
     fn far_away(self, clients: u32) -> Case {
         Case { distant: true, ..self.with(clients) }
+    }
+
+    /// Full load on so many members with limited uplinks.
+    pub(super) fn on_links(self, replicas: usize) -> Case {
+        Case { replicas, limited: true, ..self.with(256) }
     }
 
     /// Closed loops of large transactions.
@@ -160,6 +173,9 @@ pub(super) struct Case {
     /// Whether all hosts are behind relays.
     #[serde(default)]
     pub(super) distant: bool,
+    /// Whether each node has a limited uplink.
+    #[serde(default)]
+    pub(super) limited: bool,
     /// Whether the programs are those of `--baseline`.
     #[serde(default)]
     pub(super) baseline: bool,
@@ -198,6 +214,8 @@ pub(super) enum Load {
     Steady,
     /// Puts or reads, each by a process of its own.
     Commands,
+    /// Puts at a fixed rate, during a rolling restart.
+    Restarts,
 }
 
 impl Load {
@@ -232,7 +250,7 @@ impl Case {
 
     /// How many times as long as others its run is. A run needs many blocks, and these may take a second each.
     pub(super) fn duration_factor(&self) -> u32 {
-        if self.system == System::CometDefaults || self.load == Load::Flood {
+        if self.system == System::CometDefaults || self.load == Load::Flood || self.limited {
             return 3;
         }
         u32::try_from(self.replicas / 8).unwrap_or(u32::MAX).max(1)
@@ -258,6 +276,7 @@ impl fmt::Display for Case {
             reads,
             load,
             distant,
+            limited,
             baseline,
         } = *self;
         let plural = if clients == 1 { "" } else { "s" };
@@ -269,6 +288,7 @@ impl fmt::Display for Case {
             (reads, "reads".to_owned()),
             (load != Load::Requests, format!("{load:?}").to_lowercase()),
             (distant, "distant".to_owned()),
+            (limited, "limited links".to_owned()),
             (baseline, "baseline".to_owned()),
         ];
         details.iter().filter(|(applies, _)| *applies).try_for_each(|(_, it)| write!(f, ", {it}"))
@@ -282,6 +302,7 @@ pub(super) enum Metric {
     Latency,
     /// The p99.
     TailLatency,
+    LongestWait,
     CpuOfEachReplica,
     WrittenBytes,
     /// Of one case: the p99 of its events, and that of its puts.
@@ -326,9 +347,20 @@ impl Row {
     }
 }
 
+/// Each protocol of Conclave, with the system that a user would weigh it against.
+const RIVALS: [[System; 2]; 4] = {
+    use System::{Comet, Etcd, Pbft, Raft, Tendermint};
+    [[Pbft, Comet], [Tendermint, Comet], [Pbft, Etcd], [Raft, Etcd]]
+};
+
 impl Part {
-    /// A plot has no rows.
-    fn rows(self) -> Vec<Row> {
+    /// Those that are measured unless `--only` names others.
+    pub(super) fn usual() -> Vec<Self> {
+        Self::value_variants().iter().copied().filter(|part| *part != Self::Links).collect()
+    }
+
+    /// A plot has no rows. `members` are the sizes of the clusters on limited links.
+    fn rows(self, members: &[usize]) -> Vec<Row> {
         use System::{Comet, CometDefaults, Etcd, Pbft, Raft, Tendermint};
         let row = |title: &str, metric, cases| {
             vec![Row { part: self, title: title.to_owned(), metric, cases }]
@@ -370,9 +402,7 @@ impl Part {
                 ),
             ]
             .concat(),
-            Self::Distant => [[Pbft, Comet], [Tendermint, Comet], [Pbft, Etcd], [Raft, Etcd]]
-                .map(|systems| self.pair(systems, true))
-                .concat(),
+            Self::Distant => RIVALS.map(|systems| self.pair(systems, true)).concat(),
             Self::Unequal | Self::Steady | Self::Commands => {
                 [Pbft, Tendermint, Raft, Etcd].map(|system| self.rows_of(system)).concat()
             }
@@ -426,6 +456,14 @@ impl Part {
                 Metric::Latency,
                 [Case { load: Load::Handovers, ..Pbft.with(2) }, Pbft.with(1)],
             ),
+            Self::Restarts => RIVALS.map(|systems| self.restarted(systems)).into(),
+            Self::Links => members
+                .iter()
+                .flat_map(|members| RIVALS.map(|systems| self.linked(systems, *members)))
+                .filter(|row| {
+                    row.cases[0].system != Raft || row.cases[0].replicas <= RAFT_REPLICAS_MAX
+                })
+                .collect(),
             Self::LatencyPlot | Self::GrowthPlot | Self::ReplicasPlot => Vec::new(),
         }
     }
@@ -460,6 +498,20 @@ impl Part {
         }
     }
 
+    fn restarted(self, systems: [System; 2]) -> Row {
+        let [first, second] = systems.map(System::name);
+        let title = format!("{first}, longest wait in a rolling restart / {second}");
+        let cases = systems.map(|system| Case { load: Load::Restarts, ..system.with(1) });
+        Row { part: self, title, metric: Metric::LongestWait, cases }
+    }
+
+    fn linked(self, systems: [System; 2], members: usize) -> Row {
+        let [first, second] = systems.map(System::name);
+        let title = format!("{first}, {members} members on limited links / {second}");
+        let cases = systems.map(|system| system.on_links(members));
+        Row { part: self, title, metric: Metric::Throughput, cases }
+    }
+
     /// The rows for the throughput and the latency of two systems.
     fn pair(self, systems: [System; 2], distant: bool) -> Vec<Row> {
         let ([first, second], place) =
@@ -483,6 +535,9 @@ pub(super) struct Plan {
     pub(super) parts: Vec<Part>,
     /// The sizes in the plot of replicas.
     pub(super) replicas: Vec<usize>,
+    /// The same on limited links.
+    #[serde(default)]
+    pub(super) members: Vec<usize>,
     pub(super) rounds: u32,
     pub(super) warm_up_s: f64,
     pub(super) duration_s: f64,
@@ -503,7 +558,7 @@ impl Plan {
     }
 
     pub(super) fn rows(&self) -> impl Iterator<Item = Row> {
-        let rows = || self.parts.iter().flat_map(|part| part.rows());
+        let rows = || self.parts.iter().flat_map(|part| part.rows(&self.members));
         rows().chain(rows().filter(|_| self.baseline.is_some()).flat_map(Row::against_baseline))
     }
 
@@ -521,7 +576,7 @@ impl Plan {
             cases.extend(self.replicas.iter().copied().map(Case::of_replicas));
         }
         cases.sort_by_key(|it| {
-            let load = (it.distant, it.reads, it.puts, it.clients, it.replicas);
+            let load = (it.limited, it.distant, it.reads, it.puts, it.clients, it.replicas);
             (load, it.system as u8, it.identities, it.receipts, it.load as u8, it.baseline)
         });
         cases.dedup();

@@ -6,6 +6,7 @@ use conclave_client::cli::for_demo::{
 
 use super::figures::{Figures, Run, Sample};
 use super::plan::{Case, Part, System};
+use super::uplinks::MBIT;
 
 /// The most points of a line in the plot of growth; more would show only noise.
 const POINTS_MAX: usize = 16;
@@ -16,6 +17,7 @@ pub(super) fn all(figures: &Figures) -> Vec<(&'static str, String)> {
         (Part::LatencyPlot, "latency.svg", latency(figures)),
         (Part::GrowthPlot, "growth.svg", growth(figures)),
         (Part::ReplicasPlot, "replicas.svg", replicas(figures)),
+        (Part::Links, "links.svg", links(figures)),
     ];
     let wanted = plots.into_iter().filter(|(part, ..)| figures.plan.has(*part));
     wanted.filter_map(|(_, name, svg)| Some((name, svg?))).collect()
@@ -84,6 +86,22 @@ fn replicas(figures: &Figures) -> Option<String> {
         chart.label(*point, &format!("{}: {}", point.0, number(point.1)));
     }
     Some(chart.file("Throughput against the number of replicas"))
+}
+
+fn links(figures: &Figures) -> Option<String> {
+    use System::{Comet, Etcd, Pbft, Raft, Tendermint};
+    let series = [Pbft, Tendermint, Raft, Etcd, Comet].map(|system| {
+        let point = |members: &usize| {
+            let runs = figures.runs_of(system.on_links(*members));
+            Some((*members as f64, median_of(runs.map(|run| run.sample.ops_per_second))?))
+        };
+        (system, figures.plan.members.iter().filter_map(point).collect())
+    });
+    let (x, y) = extent(&series)?;
+    let members = format!("members, each with an uplink of {MBIT} Mbit/s");
+    let x = Axis::linear(&members, x.least - 1.0, x.most + 1.0);
+    let y = Axis::linear("puts per second with 256 clients", 0.0, y.most * 1.15);
+    Some(draw(Chart::new(x, y), &series).file("Throughput against members on limited links"))
 }
 
 /// The ranges of both coordinates; `None` if there is no point.

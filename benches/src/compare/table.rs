@@ -8,9 +8,10 @@ use serde_json::{Value, json};
 use super::comet::FLOOD_AHEAD;
 use super::figures::{Figures, Growth, Run, Sample};
 use super::open_loop::{OCCASIONAL_WRITERS, STEADY_RATE};
-use super::plan::{Case, LEASE_TTL, Metric, Part, Row, Sizes, VALUE_BYTES};
+use super::plan::{Case, LEASE_TTL, Metric, Part, Row, Sizes, System, VALUE_BYTES};
 use super::relay::DELAY;
 use super::usage::Usage;
+use super::{restarts, uplinks};
 
 /// A row with its figures.
 #[derive(Debug, Serialize)]
@@ -32,6 +33,7 @@ impl Line {
             Metric::Throughput => Some(run.sample.ops_per_second),
             Metric::Latency => Some(run.sample.p50_ms),
             Metric::TailLatency => Some(run.sample.p99_ms),
+            Metric::LongestWait => run.sample.max_ms,
             Metric::CpuOfEachReplica => Some(run.sample.cpu_us_per_op? / run.case.replicas as f64),
             Metric::WrittenBytes => Some(run.sample.usage?.written_bytes),
             Metric::EventLatency => [run.sample.event_p99_ms, Some(run.sample.p99_ms)][side],
@@ -45,6 +47,7 @@ impl Line {
             Metric::Throughput => "puts/s",
             Metric::Latency
             | Metric::TailLatency
+            | Metric::LongestWait
             | Metric::EventLatency
             | Metric::OthersLatency
             | Metric::Delays => "ms",
@@ -178,13 +181,13 @@ fn conditions(figures: &Figures) -> Vec<String> {
             rounds => format!("Each figure is the median of {rounds} rounds, with their range in brackets."),
         },
         match &figures.etcd_version {
-            Some(version) => format!("etcd {version} had three nodes with fsync, and no TLS or signatures."),
+            Some(version) => format!("etcd {version} had three nodes unless a row says otherwise, with fsync, and no TLS or signatures."),
             None => "etcd is not installed, so the rows that compare with it have only Conclave's figures.".to_owned(),
         },
     ];
-    if plan.has(Part::Cometbft) || plan.has(Part::Distant) {
+    if plan.cases().iter().any(|case| case.system == System::Comet) {
         sentences.push(match &figures.cometbft_version {
-            Some(version) => format!("CometBFT {version} had four validators, tuned unless a row says otherwise, whose application keeps its keys in memory and checks no signatures."),
+            Some(version) => format!("CometBFT {version} had four tuned validators unless a row says otherwise. Its application keeps its keys in memory and checks no signatures."),
             None => "CometBFT is not installed, so the rows that compare with it have only Conclave's figures.".to_owned(),
         });
     }
@@ -201,6 +204,19 @@ fn conditions(figures: &Figures) -> Vec<String> {
     }
     if plan.has(Part::Steady) {
         sentences.push(format!("Steady arrivals were {STEADY_RATE} puts a second."));
+    }
+    if plan.has(Part::Restarts) {
+        sentences.push(format!(
+            "In a rolling restart each node was away for {} s, under {} puts a second.",
+            restarts::PAUSE.as_secs(),
+            restarts::RATE
+        ));
+    }
+    if plan.has(Part::Links) {
+        sentences.push(format!(
+            "On limited links each node sent at most {} Mbit/s, and the 256 clients as much as they liked; those runs took three times as long.",
+            uplinks::MBIT
+        ));
     }
     if plan.cases().iter().any(|case| case.distant) {
         sentences.push(format!(
@@ -258,7 +274,7 @@ fn coordination(figures: &Figures) -> impl Iterator<Item = String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::plan::{Load, Plan, System};
+    use super::super::plan::{Load, Plan};
     use super::*;
     use conclave_client::cli::for_demo::{Keys, KeysOrder, Machine};
 
@@ -268,6 +284,7 @@ mod tests {
         let plan = Plan {
             parts,
             replicas,
+            members: Vec::new(),
             sizes,
             rounds: 3,
             warm_up_s: 1.0,

@@ -94,6 +94,17 @@ impl Testnet {
         self.cluster.nodes.iter_mut().for_each(Node::kill);
     }
 
+    /// Stops one replica in order, as for maintenance.
+    pub async fn stop_replica(&mut self, id: usize) -> Result<(), Failure> {
+        self.cluster.nodes[id].stop().await
+    }
+
+    /// Starts a stopped replica, and waits until it has caught up.
+    pub async fn start_replica(&mut self, id: usize) -> Result<(), Failure> {
+        self.cluster.nodes[id].start()?;
+        self.cluster.all_caught_up("a restarted replica to catch up").await.map(drop)
+    }
+
     /// Starts the replicas. Waits until they have switched to their newest version, since a write costs something else
     /// before that, and until all of them vote.
     pub async fn run(&mut self) -> Result<(), Failure> {
