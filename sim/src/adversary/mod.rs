@@ -33,6 +33,7 @@ mod dying;
 mod epoch_liar;
 mod equivocating_primary;
 mod evidence_forger;
+mod false_alarm;
 mod feed_liar;
 mod fetch_spammer;
 pub mod forge;
@@ -227,7 +228,7 @@ pub fn controls() -> Vec<Attack> {
         fork::controls(),
         dying::controls(),
         raft_liars::controls(),
-        vec![split_rejoiner::attack(), one_reply_short::attack()],
+        vec![split_rejoiner::attack(), one_reply_short::attack(), false_alarm::attack()],
     ]
     .concat()
 }

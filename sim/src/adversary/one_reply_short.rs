@@ -2,7 +2,7 @@
 //!
 //! Tries: withholds its COMMITs from one backup, its proposals from another, and its replies from the clients. If that second
 //! backup waited for the bytes of a frame that never ends, too few replicas would suspect the primary.
-//! Stopped by: a backup waits for no bytes while a peer suspects the primary.
+//! Stopped by: once a peer has suspected the primary, a backup waits for bytes only briefly.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
 use crate::fabric::ToClient;

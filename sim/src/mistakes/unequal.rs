@@ -2,7 +2,8 @@
 
 use super::{Mistake, SEED, Shape, mistake};
 use crate::plan::unequal::Unequal::{
-    self, Calls, Clients, Drip, Far, Junk, Needed, OneReplyShort, Pauses, SlowMember, SlowPeer,
+    self, Calls, Clients, Drip, FalseAlarm, Far, Junk, Needed, OneReplyShort, Pauses, SlowMember,
+    SlowPeer,
 };
 use crate::world::unequal::{
     KEEPS_LEADER, RETURNS_QUICKLY, SHARES_OVERLOAD, TIMEOUTS_RECOVER, USES_CAPACITY,
@@ -55,6 +56,18 @@ pub(super) const ALL: &[Mistake] = &[
         "a backup waits for the primary's bytes although a peer suspects the primary",
         &[USES_CAPACITY],
         &[of(OneReplyShort)],
+    ),
+    mistake(
+        "suspicion-is-forgotten",
+        "a backup waits for the primary's bytes again as soon as no peer suspects the primary",
+        &[USES_CAPACITY],
+        &[of(OneReplyShort)],
+    ),
+    mistake(
+        "one-suspect-ends-patience",
+        "a liar's SUSPECT makes a member on a slow link fetch copies",
+        &[RETURNS_QUICKLY],
+        &[of(FalseAlarm)],
     ),
     mistake(
         "fetch-ignores-arriving-bytes",

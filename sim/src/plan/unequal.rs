@@ -43,6 +43,8 @@ pub enum Unequal {
     Calls,
     /// A member on a slow link is away, and returns under load
     SlowMember,
+    /// The same with values up to 200 kB, while a liar keeps suspecting PBFT's primary
+    FalseAlarm,
     /// Another member returns, and may ask the slow one for its blocks
     SlowPeer,
     /// A member returns to an idle cluster, and a peer drips a frame that never ends
@@ -76,7 +78,7 @@ impl Unequal {
     #[must_use]
     pub fn occurs_with(self, protocol: Protocol) -> bool {
         match self {
-            Self::OneReplyShort | Self::OldRestart | Self::FeignedDistance => {
+            Self::FalseAlarm | Self::OneReplyShort | Self::OldRestart | Self::FeignedDistance => {
                 protocol == Protocol::Pbft
             }
             Self::Transfer | Self::FarLeader | Self::NamedLeader => !protocol.rotates(),
@@ -128,14 +130,18 @@ fn add_load(plan: &mut Plan, unequal: Unequal, random: &mut Random) {
             ];
             plan.heal_at = 2 * OVERLOAD_ENDS;
         }
-        Unequal::SlowMember | Unequal::SlowPeer => {
+        Unequal::SlowMember | Unequal::FalseAlarm | Unequal::SlowPeer => {
             if unequal == Unequal::SlowPeer {
                 // A peer's pace can be measured only if its frames arrive in order, as they do on a real stream.
                 plan.conditions.delay = (1_000, 1_000);
             }
-            let bytes = random.between(20_000, 40_000);
+            let mut bytes = random.between(20_000, 40_000);
+            if unequal == Unequal::FalseAlarm {
+                plan.traitors.push((1, vec!["false-alarm"]));
+                bytes *= random.between(1, 5);
+            }
             let pause = bytes * SECOND / WRITTEN_BYTES;
-            let seconds = if unequal == Unequal::SlowMember { 20 } else { 13 };
+            let seconds = if unequal == Unequal::SlowPeer { 13 } else { 20 };
             (plan.heal_at, plan.tick) = (RETURNS + seconds * SECOND, 20_000);
             plan.clients = vec![steady(plan.heal_at / pause, pause, 8, bytes as usize)];
             plan.faults.push(absence);

@@ -31,7 +31,11 @@ impl<E: Simulated> World<E> {
         match self.unequal {
             Some(Unequal::Clients) => set_cost(ExecutionCost { request: 12_000, block: 0, until }),
             Some(Unequal::Calls) => set_cost(ExecutionCost { request: 0, block: 100_000, until }),
-            Some(Unequal::SlowMember) => self.fabric.limit_link(None, last, SLOW_BYTES_PER_MS),
+            Some(Unequal::SlowMember | Unequal::FalseAlarm) => {
+                // The liar's only lie is its SUSPECT.
+                self.fabric.junk.clear();
+                self.fabric.limit_link(None, last, SLOW_BYTES_PER_MS);
+            }
             Some(Unequal::SlowPeer) => {
                 let peer = self.fabric.random.between(1, 2) as usize;
                 self.fabric.limit_link(Some(peer), last, SLOW_BYTES_PER_MS / 4);
@@ -55,9 +59,13 @@ impl<E: Simulated> World<E> {
     pub(super) fn judge_unequal(&mut self) {
         match self.unequal {
             Some(Unequal::Clients | Unequal::Calls) => self.judge_waits(),
-            Some(Unequal::SlowMember | Unequal::SlowPeer | Unequal::Drip | Unequal::Junk) => {
-                self.judge_return()
-            }
+            Some(
+                Unequal::SlowMember
+                | Unequal::FalseAlarm
+                | Unequal::SlowPeer
+                | Unequal::Drip
+                | Unequal::Junk,
+            ) => self.judge_return(),
             Some(Unequal::Needed) => {
                 let unstable =
                     self.nodes[0].status().map_or(u64::MAX, |it| it.decided.0 - it.stable.0);
@@ -101,9 +109,9 @@ impl<E: Simulated> World<E> {
                 );
             }
             Some(Unequal::OneReplyShort) => {
-                let (median_ms, most_ms) =
-                    (self.median_wait_ms(0, 0..10 * SECOND), self.timeout() / 1000);
-                self.expect_at_most(USES_CAPACITY, "the client's median in ms", median_ms, most_ms);
+                // The first request waits a timeout for the SUSPECT.
+                let (longest_ms, most_ms) = (self.longest_wait_ms(0), self.timeout() * 3 / 2_000);
+                self.expect_at_most(USES_CAPACITY, "the longest wait in ms", longest_ms, most_ms);
             }
             None => {}
         }
@@ -129,13 +137,8 @@ impl<E: Simulated> World<E> {
     }
 
     fn judge_hand_overs(&mut self) {
-        let longest = self.waits(0, SETTLED..self.fabric.now).last().copied().unwrap_or(u64::MAX);
-        self.expect_at_most(
-            HANDS_OVER,
-            "the longest wait in ms",
-            longest / 1000,
-            self.timeout() / 4_000,
-        );
+        let (longest_ms, most_ms) = (self.longest_wait_ms(SETTLED), self.timeout() / 4_000);
+        self.expect_at_most(HANDS_OVER, "the longest wait in ms", longest_ms, most_ms);
         self.judge_successor();
     }
 
@@ -143,6 +146,11 @@ impl<E: Simulated> World<E> {
         if let Some(named) = self.named.filter(|it| self.leader() != Some(*it)) {
             self.report(NAMED_LEADS, format!("{:?} leads, and not r{named}", self.leader()));
         }
+    }
+
+    /// The longest wait of the requests that the first client has made since this time.
+    fn longest_wait_ms(&self, since: u64) -> u64 {
+        self.waits(0, since..self.fabric.now).last().map_or(u64::MAX, |it| it / 1000)
     }
 
     fn median_wait_ms(&self, client: u16, called: Range<u64>) -> u64 {
@@ -173,11 +181,15 @@ impl<E: Simulated> World<E> {
         let (top, own) = heights.fold((0, 0), |(top, _), height| (height.max(top), height));
         let what = format!("the lag {} s after the return", (self.fabric.now - RETURNS) / SECOND);
         self.expect_at_most(RETURNS_QUICKLY, &what, top - own, LAG_MAX);
-        if self.unequal == Some(Unequal::SlowMember) {
+        let halves = match self.unequal {
             // Each block comes once, and those that are proposed while it catches up come again.
-            let frames = self.fabric.large_frames;
-            self.expect_at_most(RETURNS_QUICKLY, "the blocks on its link", frames, top * 3 / 2);
-        }
+            Some(Unequal::SlowMember) => 3,
+            // A second peer may be asked too, whose pace then shows that the member's own link is slow.
+            Some(Unequal::FalseAlarm) => 5,
+            _ => return,
+        };
+        let frames = self.fabric.large_frames;
+        self.expect_at_most(RETURNS_QUICKLY, "the blocks on its link", frames, top * halves / 2);
     }
 
     fn expect_at_most(&mut self, property: &'static str, what: &str, found: u64, most: u64) {

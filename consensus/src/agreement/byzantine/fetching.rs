@@ -3,7 +3,7 @@
 //! A replica asks for a batch by its digest, first the peers that voted for it. Decided batches come in runs from a peer's ledger, each
 //! with its commit certificate, usable in any view and at any height. The [`Fetcher`] decides whom to ask, and when.
 
-use super::fetcher::{Fetcher, Search, Timing, Urgency};
+use super::fetcher::{Fetcher, Search, Standing, Timing};
 use super::message::{Decided, Report, Shared};
 use super::{BODIES_AHEAD, Core, Hooks};
 use crate::agreement::engine::{Effect, Reject, To};
@@ -21,17 +21,16 @@ const SUPPLY_MS: u64 = 20;
 impl<E: Hooks> Core<E> {
     pub(super) fn tick_fetcher(engine: &mut E, step_ms: u64) {
         let core = engine.core();
-        let urgency = Urgency {
+        let standing = Standing {
             sizes: core.sizes(),
             delivered: core.delivered,
             reported: core.reported_height(),
             unstable: core.unstable_checkpoint_ahead(),
-            wait_ms_max: engine.patience_ms(false),
-            lagging_wait_ms_max: engine.patience_ms(true),
+            need: engine.need(),
         };
         let batch_bytes_max = core.limits.batch_bytes_max;
         let (fetcher, timing) = engine.core_mut().timed_fetcher();
-        fetcher.tick(timing, step_ms, &urgency, batch_bytes_max);
+        fetcher.tick(timing, step_ms, &standing, batch_bytes_max);
     }
 
     fn timed_fetcher(&mut self) -> (&mut Fetcher, Timing<'_>) {

@@ -89,7 +89,7 @@ pub(crate) use self::catch_up::Laggard;
 pub(crate) use self::deliver::UNEXECUTED_MAX;
 pub(crate) use self::echo::{highest_credible, unanimous};
 pub(crate) use self::epoch::EpochStart;
-pub(crate) use self::fetcher::{PATIENCE_MS_MAX, Search};
+pub(crate) use self::fetcher::{Need, Search};
 pub use self::progress::{PastEpoch, Progress};
 pub(crate) use self::record::epoch_end_record;
 pub use self::record::{initial_records, rejoin_marker, unused_nonce_record};
@@ -142,9 +142,8 @@ pub(crate) trait Hooks: Engine<Message: From<Shared>> + Sized {
         After::All
     }
 
-    /// For how long fetches may wait for bytes that are arriving, at most [`PATIENCE_MS_MAX`]. A replica `lags_anyway` if it is far
-    /// behind, or a correct peer's batches reach it slowly.
-    fn patience_ms(&self, lags_anyway: bool) -> u64;
+    /// What the next batch is needed for. That decides how long fetches wait for bytes that are arriving.
+    fn need(&self) -> Need;
 
     /// The replica that proposes all batches. Its link limits the cluster, so fetches go to others where they can.
     fn leader(&self) -> Option<ReplicaId> {

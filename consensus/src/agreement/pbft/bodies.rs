@@ -42,23 +42,15 @@ impl Pbft {
 
     /// Asks for missing batches, the lowest sequences first.
     pub(super) fn fetch_bodies(&mut self) {
-        let (primary, is_urgent) = (Some(self.primary()), self.needs_batches_at_once());
+        let primary = Some(self.primary());
         self.wants.retain(|sequence, search| {
             let Some(instance) = self.log.get(sequence) else { return false };
             let Some(digest) = instance.wanted else { return false };
             let votes = instance.prepares.iter().chain(&instance.commits);
             let voters = votes.filter(|(_, (voted, _))| *voted == digest).map(|(voter, _)| *voter);
-            if is_urgent {
-                search.hurry();
-            }
             self.core.fetch_batch((*sequence, digest), &voters.collect(), primary, search);
             true
         });
-    }
-
-    /// Whether a view change or this replica's own view waits for its missing batches.
-    pub(super) fn needs_batches_at_once(&self) -> bool {
-        !self.active || !self.changes.settled() || self.is_primary()
     }
 
     pub(super) fn on_body(&mut self, from: ReplicaId, sequence: Sequence, batch: Arc<Batch>) {

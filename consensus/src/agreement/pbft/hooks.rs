@@ -4,9 +4,7 @@ use super::message::Message;
 use super::view_change::ViewChanges;
 use super::{BODIES_BEHIND, Pbft, RESERVE_AHEAD, record};
 use crate::agreement::byzantine::message::{Decided, Report};
-use crate::agreement::byzantine::{
-    BODIES_AHEAD, Core, EpochStart, Hooks, Laggard, PATIENCE_MS_MAX,
-};
+use crate::agreement::byzantine::{BODIES_AHEAD, Core, EpochStart, Hooks, Laggard, Need};
 use crate::agreement::checkpoint_lag::CheckpointLag;
 use crate::agreement::engine::Committed;
 use crate::agreement::requests::Pace;
@@ -15,7 +13,7 @@ use crate::common::message::Batch;
 use crate::common::types::{ReplicaId, Sequence, View};
 use crate::common::wire;
 use conclave_crypto::digest::Digest;
-use conclave_crypto::{mistake, reached};
+use conclave_crypto::reached;
 use std::sync::Arc;
 
 impl Hooks for Pbft {
@@ -60,12 +58,14 @@ impl Hooks for Pbft {
         })
     }
 
-    /// A peer's client may need the batches at once too: a lying primary can leave it one reply short, while too few replicas
-    /// suspect that primary.
-    fn patience_ms(&self, _: bool) -> u64 {
-        let is_suspected =
-            self.is_suspected_by_a_peer() && !mistake!("suspected-primary-is-awaited");
-        if is_suspected || self.needs_batches_at_once() { 0 } else { PATIENCE_MS_MAX }
+    fn need(&self) -> Need {
+        if !self.active || !self.changes.settled() || self.is_primary() {
+            Need::View
+        } else if self.is_suspected_by_a_peer() {
+            Need::Reply
+        } else {
+            Need::Usual
+        }
     }
 
     fn leader(&self) -> Option<ReplicaId> {

@@ -5,7 +5,7 @@ use super::message::{Message, PRECOMMIT};
 use super::own_votes::NewestVotes;
 use super::record::Position;
 use crate::agreement::byzantine::message::{Decided, Report};
-use crate::agreement::byzantine::{Core, EpochStart, Hooks, Laggard, PATIENCE_MS_MAX};
+use crate::agreement::byzantine::{Core, EpochStart, Hooks, Laggard, Need};
 use crate::agreement::checkpoint_lag::CheckpointLag;
 use crate::agreement::engine::{Committed, Reject};
 use crate::agreement::requests::Pace;
@@ -51,10 +51,8 @@ impl Hooks for Tendermint {
         self.rollback_in(PRECOMMIT, &certificate.statement, &certificate.commits)
     }
 
-    /// This replica needs the batches of f liars before its turn, unless it misses that anyway.
-    fn patience_ms(&self, lags_anyway: bool) -> u64 {
-        let brief_ms = self.core.base_timeout_ms() / 4 / self.core.sizes().f().max(1) as u64;
-        if lags_anyway { PATIENCE_MS_MAX } else { brief_ms }
+    fn need(&self) -> Need {
+        Need::Turn
     }
 
     fn fetch_batches(&mut self) {

@@ -4,7 +4,8 @@
 //! distance and the learned timeout, and they pause while bytes arrive.
 //!
 //! # Invariants
-//! 1. Each peer is asked for one single batch at a time, and has its time to reply before the next is asked for the same.
+//! 1. Each peer is asked for one single batch at a time. Unless the cluster waits for this replica, the peer has its time to reply
+//!    before the next is asked for the same.
 //! 2. One run is in flight at a time, or two of different peers that are rivals (`runs`).
 //! 3. While the fetcher is patient, it asks for no single batch if the link is occupied.
 //! 4. Arriving bytes delay a fetch for at most [`PATIENCE_MS_MAX`] between two deliveries (`patience`).
@@ -14,10 +15,10 @@ mod runs;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use self::patience::PATIENCE_MS_MAX;
-pub(super) use self::patience::Urgency;
+pub(crate) use self::patience::Need;
+pub(super) use self::patience::Standing;
 
-use self::patience::Patience;
+use self::patience::{PATIENCE_MS_MAX, Patience};
 use self::runs::Run;
 use crate::agreement::downlink::Downlink;
 use crate::agreement::links::Links;
@@ -39,13 +40,6 @@ pub(crate) struct Search {
     /// When the next peer may be asked; `None` before the search has begun.
     due_ms: Option<u64>,
     asked: usize,
-}
-
-impl Search {
-    /// Lets the next peer be asked at once.
-    pub(crate) fn hurry(&mut self) {
-        self.due_ms = Some(0);
-    }
 }
 
 /// The fetches of one replica.
@@ -98,13 +92,13 @@ impl Fetcher {
         &mut self,
         timing: Timing<'_>,
         step_ms: u64,
-        urgency: &Urgency,
+        standing: &Standing,
         batch_bytes_max: u32,
     ) {
         self.downlink.tick(step_ms);
         let occupied_ms = if self.is_link_occupied(timing) { step_ms } else { 0 };
-        self.patience.tick(timing, &self.downlink, occupied_ms, urgency);
-        if self.patience.holds() {
+        self.patience.tick(timing, &self.downlink, occupied_ms, standing);
+        if self.patience.holds(timing.now_ms) {
             self.excuse_runs(timing.now_ms, step_ms, batch_bytes_max);
         }
         self.assert_runs();
@@ -122,7 +116,7 @@ impl Fetcher {
 
     /// Whether further fetches wait, because the link is slow and may well carry the missing batch already.
     pub(super) fn waits_for_link(&self, timing: Timing<'_>) -> bool {
-        self.patience.holds() && self.is_link_occupied(timing)
+        self.patience.holds(timing.now_ms) && self.is_link_occupied(timing)
     }
 
     /// Chooses the peer to ask now for a single batch, if any. `peers` take turns.
@@ -133,10 +127,8 @@ impl Fetcher {
         search: &mut Search,
     ) -> Option<ReplicaId> {
         let Timing { now_ms, learned_ms, .. } = timing;
-        let first_wait_ms =
-            if self.patience.is_urgent() { 0 } else { learned_ms / FIRST_ASK_DIVISOR };
-        let due_ms = *search.due_ms.get_or_insert(now_ms + first_wait_ms);
-        if now_ms < due_ms || self.waits_for_link(timing) {
+        let due_ms = *search.due_ms.get_or_insert(now_ms + learned_ms / FIRST_ASK_DIVISOR);
+        if (now_ms < due_ms && !self.patience.is_urgent()) || self.waits_for_link(timing) {
             return None;
         }
         let (earlier, later) = peers.split_at(search.asked.checked_rem(peers.len())?);

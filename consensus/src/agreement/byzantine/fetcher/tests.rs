@@ -1,6 +1,6 @@
 //! Tests the fetcher alone, on a link whose arriving bytes the test chooses.
 
-use super::{FETCH_MS, Fetcher, PATIENCE_MS_MAX, Search, Timing, Urgency};
+use super::{FETCH_MS, Fetcher, Need, PATIENCE_MS_MAX, Search, Standing, Timing};
 use crate::agreement::links::Links;
 use crate::agreement::round_trips::RoundTrips;
 use crate::common::in_flight::Payload;
@@ -32,37 +32,40 @@ struct Replica {
     fetcher: Fetcher,
     now_ms: u64,
     round_trips: RoundTrips,
-    urgency: Urgency,
+    standing: Standing,
 }
 
 impl Replica {
     fn new() -> Self {
-        let urgency = Urgency {
+        let standing = Standing {
             sizes: Faults::Byzantine.of(4),
             delivered: Sequence(0),
             reported: Sequence(0),
             unstable: None,
-            wait_ms_max: u64::MAX,
-            lagging_wait_ms_max: u64::MAX,
+            need: Need::Usual,
         };
-        Self { fetcher: Fetcher::default(), now_ms: 0, round_trips: RoundTrips::default(), urgency }
+        Self {
+            fetcher: Fetcher::default(),
+            now_ms: 0,
+            round_trips: RoundTrips::default(),
+            standing,
+        }
     }
 
-    fn with<T>(&mut self, act: impl FnOnce(&mut Fetcher, Timing<'_>, &Urgency) -> T) -> T {
+    fn with<T>(&mut self, act: impl FnOnce(&mut Fetcher, Timing<'_>, &Standing) -> T) -> T {
         let (now_ms, round_trips) = (self.now_ms, &self.round_trips);
         let timing = Timing { now_ms, base_ms: TIMEOUT_MS, learned_ms: TIMEOUT_MS, round_trips };
-        act(&mut self.fetcher, timing, &self.urgency)
+        act(&mut self.fetcher, timing, &self.standing)
     }
 
     fn tick(&mut self, sender: Option<ReplicaId>) {
         self.now_ms += TICK_MS;
         self.fetcher.observe(&Sender(sender, self.now_ms), PEERS.into_iter());
-        self.with(|fetcher, timing, urgency| fetcher.tick(timing, TICK_MS, urgency, 1 << 20));
+        self.with(|fetcher, timing, standing| fetcher.tick(timing, TICK_MS, standing, 1 << 20));
     }
 
     fn ask(&mut self) -> Option<ReplicaId> {
-        let mut search = Search::default();
-        search.hurry();
+        let mut search = Search { due_ms: Some(0), asked: 0 };
         self.with(|fetcher, timing, _| fetcher.ask_for_batch(timing, &PEERS, &mut search))
     }
 
@@ -101,18 +104,43 @@ fn a_late_proposal_and_each_peer_get_their_time_before_the_next_is_asked() {
 
 #[test]
 fn arriving_bytes_delay_a_fetch_only_as_long_as_the_replica_can_afford() {
-    let first_asks_at_ms = |change: fn(&mut Urgency)| {
+    let first_asks_at_ms = |change: fn(&mut Standing)| {
         let mut replica = Replica::new();
-        change(&mut replica.urgency);
+        change(&mut replica.standing);
         replica.first_asks_at_ms()
     };
     assert_eq!(first_asks_at_ms(|_| {}), PATIENCE_MS_MAX);
-    assert_eq!(first_asks_at_ms(|it| it.wait_ms_max = 250), 250);
+    assert_eq!(first_asks_at_ms(|it| it.need = Need::Turn), 250);
     assert_eq!(
-        first_asks_at_ms(|it| (it.wait_ms_max, it.reported) = (250, Sequence(5))),
+        first_asks_at_ms(|it| (it.need, it.reported) = (Need::Turn, Sequence(5))),
         PATIENCE_MS_MAX
     );
     assert_eq!(first_asks_at_ms(|it| it.unstable = Some(Sequence(8))), TICK_MS + TIMEOUT_MS);
+    assert_eq!(first_asks_at_ms(|it| it.need = Need::View), TICK_MS);
+    assert_eq!(
+        first_asks_at_ms(|it| (it.need, it.reported) = (Need::Reply, Sequence(5))),
+        TIMEOUT_MS / 2
+    );
+}
+
+#[test]
+fn a_suspect_does_not_hurry_a_replica_whose_own_link_is_slow() {
+    let mut replica = Replica::new();
+    replica.standing.need = Need::Reply;
+    (0..30).for_each(|_| replica.tick(Some(PEERS[1])));
+    replica.standing.delivered = Sequence(1);
+    let since_ms = replica.now_ms + TICK_MS;
+    assert_eq!(replica.first_asks_at_ms(), since_ms + PATIENCE_MS_MAX);
+}
+
+#[test]
+fn a_view_change_asks_all_peers_at_once() {
+    let (mut replica, mut search) = (Replica::new(), Search::default());
+    replica.standing.need = Need::View;
+    replica.tick(Some(PEERS[0]));
+    let mut ask =
+        |_| replica.with(|fetcher, timing, _| fetcher.ask_for_batch(timing, &PEERS, &mut search));
+    assert_eq!(PEERS.map(&mut ask), PEERS.map(Some));
 }
 
 #[test]
