@@ -190,7 +190,8 @@ impl Serialize for Batch {
 impl<'de> Deserialize<'de> for Batch {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let bytes: Vec<u8> = serde_bytes::deserialize(deserializer)?;
-        Self::decode(&bytes, wire::FRAME_BYTES_MAX).map_err(serde::de::Error::custom)
+        let body = wire::decode(&bytes, wire::FRAME_BYTES_MAX).map_err(serde::de::Error::custom)?;
+        Ok(Self::seal(body, bytes))
     }
 }
 
