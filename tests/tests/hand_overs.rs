@@ -64,6 +64,7 @@ fn an_operator_lets_any_replica_lead_or_names_one() {
         transfer(&cluster.nodes[second], &["--to", "9"])
             .exits(4)
             .says(&["not one of the other voters"]);
+        transfer(&cluster.nodes[second], &["--to", &second.to_string()]).succeeds();
         cluster.conclave(0, &["put", "k", "1"]).succeeds();
         assert_eq!(cluster.primary(), second, "one order moves the lead once");
         // With PBFT the turns of both other replicas come first.

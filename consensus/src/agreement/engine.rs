@@ -671,7 +671,8 @@ pub trait Engine: Send + fmt::Display {
         Err(EchoRefusal::Unsupported)
     }
 
-    /// Takes the operator's order to let this replica lead, or any other. [`Input::TransferLeadership`] has to follow.
+    /// Takes the operator's order to let this replica lead, or any other. [`Input::TransferLeadership`] has to follow,
+    /// unless the order names the leader itself.
     ///
     /// # Errors
     /// Why the lead stays here.

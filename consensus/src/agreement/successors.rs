@@ -12,8 +12,11 @@ const FAR_MS: u64 = 30_000;
 /// For this long an operator's choice holds, and a replica does not yield a second time.
 pub(crate) const REST_MS: u64 = 600_000;
 
-/// A nomination is shown to the peers for at least this long.
+/// A nomination is shown, and counts, for at least this long after its leader's view has ended.
 const NOMINATION_MS: u64 = 10_000;
+
+/// A view or term, with its epoch.
+pub(crate) type Reign = (Epoch, u64);
 
 /// How well a voter is suited to lead next, the worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -43,6 +46,9 @@ pub(crate) struct Successors {
     named: Option<ReplicaId>,
     /// This replica's nomination, and until when it holds.
     nomination: Option<(Nomination, u64)>,
+    current: Reign,
+    /// The first of the views that have lately ended one after the other, and until when their leaders' nominations count.
+    ended: Option<(Reign, u64)>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -52,11 +58,11 @@ struct Connection {
 }
 
 impl Successors {
-    /// Looks at the connections from the replica `id` to the other voters.
+    /// Looks at the connections to the other voters.
     pub(crate) fn observe(
         &mut self,
         links: &dyn Links,
-        (id, others): (ReplicaId, impl Iterator<Item = ReplicaId>),
+        others: impl Iterator<Item = ReplicaId>,
         quorum: usize,
         now_ms: u64,
     ) {
@@ -75,9 +81,17 @@ impl Successors {
         let needed = quorum - usize::from(mistake!("f-plus-one-find-a-leader-far"));
         let is_distant = connections().filter(|it| it.finds_distant()).count() >= needed;
         self.distant_since_ms = is_distant.then(|| self.distant_since_ms.unwrap_or(now_ms));
-        let is_named = self.nominations().any(|(_, it)| it.is_named && it.successor == id);
-        if is_named && !mistake!("named-leader-yields") {
-            (self.stays_until_ms, self.declines_until_ms) = (now_ms + REST_MS, 0);
+    }
+
+    /// Notes the view or term in which this replica is.
+    pub(crate) fn note_reign(&mut self, reign: Reign, timeout_ms: u64) {
+        let now_ms = self.now_ms;
+        self.ended
+            .take_if(|(_, until_ms)| now_ms >= *until_ms && !mistake!("old-nomination-counts"));
+        let before = std::mem::replace(&mut self.current, reign);
+        if before != reign {
+            let first = self.ended.map_or(before, |(first, _)| first);
+            self.ended = Some((first, now_ms + nomination_ms(timeout_ms)));
         }
     }
 
@@ -123,6 +137,13 @@ impl Successors {
         (self.named, self.declines_until_ms) = (named, self.now_ms + REST_MS);
     }
 
+    /// Notes that an operator wants this replica to lead.
+    pub(crate) fn on_named(&mut self) {
+        if !mistake!("named-leader-yields") {
+            self.stays_until_ms = self.now_ms + REST_MS;
+        }
+    }
+
     /// Whether this replica should give up the lead for its distance.
     pub(crate) fn should_yield(&self) -> bool {
         self.is_far() && self.now_ms >= self.stays_until_ms && !mistake!("far-leader-stays")
@@ -134,9 +155,9 @@ impl Successors {
     }
 
     /// Shows the peers to whom this replica hands over the view or term that it leads.
-    pub(crate) fn nominate(&mut self, successor: ReplicaId, led: (Epoch, u64), timeout_ms: u64) {
+    pub(crate) fn nominate(&mut self, successor: ReplicaId, led: Reign, timeout_ms: u64) {
         let ((epoch, view), is_named) = (led, self.named.take() == Some(successor));
-        let until_ms = self.now_ms + NOMINATION_MS.max(2 * timeout_ms);
+        let until_ms = self.now_ms + nomination_ms(timeout_ms);
         self.nomination = Some((Nomination { epoch, view, successor, is_named }, until_ms));
     }
 
@@ -145,14 +166,28 @@ impl Successors {
         self.nomination.map(|(nomination, _)| nomination)
     }
 
-    /// The nominations that voters show, which may never have led.
-    pub(crate) fn nominations(&self) -> impl Iterator<Item = (ReplicaId, Nomination)> + '_ {
-        self.voters.keys().filter_map(|id| Some((*id, self.candidacy_of(*id)?.nomination?)))
+    /// The last nomination of a view that has just ended. `has_led` tells whether its author led that view.
+    ///
+    /// A voter can show any nomination at any time. If older ones counted, a liar could depose a settled leader, or pin a far one.
+    pub(crate) fn last_nomination(
+        &self,
+        has_led: impl Fn(ReplicaId, u64) -> bool,
+    ) -> Option<(ReplicaId, Nomination)> {
+        let ended = self.ended?.0..self.current;
+        let shown =
+            self.voters.keys().filter_map(|id| Some((*id, self.candidacy_of(*id)?.nomination?)));
+        let recent = shown
+            .filter(|(_, it)| it.epoch == self.current.0 && ended.contains(&(it.epoch, it.view)));
+        recent.filter(|(by, it)| has_led(*by, it.view)).max_by_key(|(_, it)| it.view)
     }
 
     fn is_far(&self) -> bool {
         self.distant_since_ms.is_some_and(|since_ms| self.now_ms >= since_ms + FAR_MS)
     }
+}
+
+fn nomination_ms(timeout_ms: u64) -> u64 {
+    NOMINATION_MS.max(2 * timeout_ms)
 }
 
 impl Connection {
@@ -191,7 +226,7 @@ mod tests {
         }
 
         fn show(&self, successors: &mut Successors, now_ms: u64) {
-            successors.observe(self, (OWN, (1..4).map(ReplicaId)), 3, now_ms);
+            successors.observe(self, (1..4).map(ReplicaId), 3, now_ms);
         }
     }
 
@@ -238,14 +273,27 @@ mod tests {
 
     #[test]
     fn a_far_replica_that_an_operator_has_named_stays_for_ten_minutes() {
-        for (is_named, first) in [(true, 600), (false, 30)] {
-            let (mut peers, mut successors) = (Peers::at([(200, 10); 3]), Successors::default());
-            peers.claims(1).nomination =
-                Some(Nomination { successor: OWN, is_named, ..Nomination::default() });
-            peers.show(&mut successors, 0);
-            peers.claims(1).nomination = None;
-            assert_eq!(yields_at(&peers, &mut successors)[0], first);
+        let (peers, mut successors) = (Peers::at([(200, 10); 3]), Successors::default());
+        successors.on_named();
+        assert_eq!(yields_at(&peers, &mut successors)[0], 600);
+    }
+
+    #[test]
+    fn only_the_last_nomination_of_a_leader_whose_view_has_just_ended_counts() {
+        let (mut peers, mut successors) = (Peers::at([(1, 1); 3]), Successors::default());
+        for (peer, view) in [(1, 1), (2, 6), (3, 7)] {
+            peers.claims(peer).nomination = Some(Nomination { view, ..Nomination::default() });
         }
+        let mut author_at = |now_ms, view, has_led: fn(ReplicaId, u64) -> bool| {
+            peers.show(&mut successors, now_ms);
+            successors.note_reign((Epoch(0), view), 1_000);
+            successors.last_nomination(has_led).map(|(by, _)| by.0)
+        };
+        assert_eq!(author_at(0, 2, |_, _| true), Some(1));
+        assert_eq!(author_at(NOMINATION_MS, 2, |_, _| true), None, "the leader has settled");
+        assert_eq!(author_at(60_000, 6, |_, _| true), None, "view 1 ended long ago, and 6 has not");
+        assert_eq!(author_at(61_000, 8, |_, _| true), Some(3));
+        assert_eq!(author_at(61_000, 8, |by, _| by.0 != 3), Some(2));
     }
 
     #[test]

@@ -238,7 +238,9 @@ impl<E: Engine> ReplicaHost<E> {
     /// As [`Engine::order_transfer`].
     pub fn order_transfer(&mut self, to: Option<ReplicaId>) -> Result<(), TransferRefusal> {
         self.replica.engine_mut().order_transfer(to)?;
-        self.handle(ReplicaEvent::Input(Input::TransferLeadership));
+        if to.is_none() || to != self.replica.engine().status().primary {
+            self.handle(ReplicaEvent::Input(Input::TransferLeadership));
+        }
         Ok(())
     }
 

@@ -58,12 +58,13 @@ async fn hand_over(
     };
     checked?;
     match shared.leader() {
-        Some(leader) if leader == shared.replica && to != Some(leader) => {}
+        Some(leader) if leader == shared.replica => {}
         Some(leader) if to == Some(leader) => return Ok(format!("replica {leader} leads\n")),
         Some(leader) => return conflict(&format!("replica {leader} leads, not this one")),
         None => return conflict("no replica leads"),
     }
-    if shared.members.voters() == 1 {
+    let stays = to == Some(shared.replica);
+    if shared.members.voters() == 1 && !stays {
         return conflict("this replica is the only voter, so no other can lead");
     }
     if let Some(reason) =
@@ -75,7 +76,7 @@ async fn hand_over(
     if let Ok(Ok(Err(refusal))) = tokio::time::timeout(PATIENCE, outcome).await {
         return conflict(&refusal.to_string());
     }
-    let reason = match (shared.successor(), to) {
+    let reason = match (if stays { shared.leader() } else { shared.successor() }, to) {
         (Some(leader), Some(to)) if leader != to => {
             format!(
                 "replica {leader} has taken over in place of replica {to}; its operator can transfer the lead further"

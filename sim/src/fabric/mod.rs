@@ -318,6 +318,8 @@ pub struct Fabric {
     pub feigns_distance: Option<u16>,
     /// The candidacy that each replica shows.
     pub candidacies: BTreeMap<u16, Candidacy>,
+    /// A liar that nominates a successor from this time on.
+    pub late_nominator: Option<(u16, u64)>,
     /// Whether liars nominate successors.
     pub liars_nominate: bool,
     /// The replicas whose peers notice that they stop.
@@ -384,6 +386,7 @@ impl Fabric {
             junk: BTreeMap::new(),
             round_trip_ms: 0,
             feigns_distance: None,
+            late_nominator: None,
             candidacies: BTreeMap::new(),
             liars_nominate: false,
             stopping: BTreeSet::new(),

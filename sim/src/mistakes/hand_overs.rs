@@ -4,7 +4,7 @@ use super::unequal::of;
 use super::{Mistake, Shape, mistake};
 use crate::check::keeping;
 use crate::plan::unequal::Unequal::{
-    FarLeader, FeignedDistance, NamedLeader, OldRestart, RollingRestart, Transfer,
+    FarLeader, FeignedDistance, LateNomination, NamedLeader, OldRestart, RollingRestart, Transfer,
 };
 use crate::world::unequal::{HANDS_OVER, KEEPS_LEADER, LEADS_FROM_NEAR, NAMED_LEADS};
 use conclave_config::Protocol;
@@ -45,6 +45,12 @@ pub(super) const ALL: &[Mistake] = &[
         "a far leader undoes the transfer by which an operator has named it",
         &[NAMED_LEADS],
         &[of(NamedLeader)],
+    ),
+    mistake(
+        "old-nomination-counts",
+        "a liar that once led deposes a settled primary",
+        &[NAMED_LEADS],
+        &[of(LateNomination)],
     ),
     mistake(
         "f-plus-one-find-a-leader-far",

@@ -17,11 +17,15 @@ impl<E: Simulated> Node<E> {
         if fabric.feigns_distance == Some(self.id) {
             candidacy.quorum_ms = Some(0);
         }
-        if self.traitor.is_some() && fabric.liars_nominate {
-            // Whenever it has lost the lead, it wants all turns but the last before its own to be skipped.
+        let is_late =
+            fabric.late_nominator.is_some_and(|(id, at)| id == self.id && fabric.now >= at);
+        if is_late || (self.traitor.is_some() && fabric.liars_nominate) {
+            // For the last view that it led, it wants all turns but the last before its own to be skipped.
             let mut nomination = Nomination::default();
             (nomination.epoch, nomination.is_named) = (process.status.epoch, true);
-            nomination.view = process.status.view.saturating_sub(1);
+            let leader = process.status.primary.map_or(self.id, |it| it.0);
+            let turns_ago = (leader + fabric.n - self.id) % fabric.n;
+            nomination.view = process.status.view.saturating_sub(turns_ago.into());
             nomination.successor = ReplicaId((self.id + fabric.n - 1) % fabric.n);
             (candidacy.is_able, candidacy.nomination) = (true, Some(nomination));
         }

@@ -31,6 +31,9 @@ pub(crate) const RETURNS: u64 = 22 * SECOND;
 /// By then a cluster has its first leader.
 pub(crate) const SETTLED: u64 = 8 * SECOND;
 
+/// When a former primary nominates a successor.
+pub(crate) const NOMINATES_LATE: u64 = SETTLED + 12 * SECOND;
+
 /// The time from a far replica to the others.
 pub(crate) const OVERSEAS: u64 = 100_000;
 
@@ -71,6 +74,8 @@ pub enum Unequal {
     NamedLeader,
     /// One backup is far from the primary, and the next in turn feigns to be
     FeignedDistance,
+    /// Long after it has handed over, a former primary nominates another successor
+    LateNomination,
 }
 
 impl Unequal {
@@ -78,9 +83,11 @@ impl Unequal {
     #[must_use]
     pub fn occurs_with(self, protocol: Protocol) -> bool {
         match self {
-            Self::FalseAlarm | Self::OneReplyShort | Self::OldRestart | Self::FeignedDistance => {
-                protocol == Protocol::Pbft
-            }
+            Self::FalseAlarm
+            | Self::OneReplyShort
+            | Self::OldRestart
+            | Self::FeignedDistance
+            | Self::LateNomination => protocol == Protocol::Pbft,
             Self::Transfer | Self::FarLeader | Self::NamedLeader => !protocol.rotates(),
             Self::SlowPeer | Self::Drip | Self::Junk | Self::Needed | Self::Far => {
                 protocol != Protocol::Raft
@@ -92,11 +99,18 @@ impl Unequal {
     /// Whether it is about who leads. All replicas then run the newest release, unless the situation says otherwise.
     pub(crate) fn is_of_leaders(self) -> bool {
         use Unequal::{
-            FarLeader, FeignedDistance, NamedLeader, OldRestart, RollingRestart, Transfer,
+            FarLeader, FeignedDistance, LateNomination, NamedLeader, OldRestart, RollingRestart,
+            Transfer,
         };
         matches!(
             self,
-            RollingRestart | OldRestart | Transfer | FarLeader | NamedLeader | FeignedDistance
+            RollingRestart
+                | OldRestart
+                | Transfer
+                | FarLeader
+                | NamedLeader
+                | FeignedDistance
+                | LateNomination
         )
     }
 }
@@ -186,6 +200,11 @@ fn add_load(plan: &mut Plan, unequal: Unequal, random: &mut Random) {
                 plan.faults.push((SETTLED, Fault::MoveLeader { by: OVERSEAS }));
             }
             (plan.heal_at, plan.tick) = (SETTLED + 50 * SECOND, 20_000);
+            plan.clients = vec![steady(2 * plan.heal_at / SECOND, SECOND / 2, 4, 0)];
+        }
+        Unequal::LateNomination => {
+            plan.faults.push((SETTLED, Fault::Transfer { place: Some(1) }));
+            (plan.heal_at, plan.tick) = (NOMINATES_LATE + 3 * SECOND, 20_000);
             plan.clients = vec![steady(2 * plan.heal_at / SECOND, SECOND / 2, 4, 0)];
         }
         Unequal::Pauses => {

@@ -5,7 +5,8 @@ use super::slow_links::JUNK_RATES;
 use crate::engine::Simulated;
 use crate::node::ExecutionCost;
 use crate::plan::unequal::{
-    DELAY, FAR_DELAY, OVERLOAD_ENDS, OVERSEAS, RETURNS, SECOND, SETTLED, SLOW_BYTES_PER_MS, Unequal,
+    DELAY, FAR_DELAY, NOMINATES_LATE, OVERLOAD_ENDS, OVERSEAS, RETURNS, SECOND, SETTLED,
+    SLOW_BYTES_PER_MS, Unequal,
 };
 use conclave_config::Protocol;
 use std::ops::Range;
@@ -51,6 +52,7 @@ impl<E: Simulated> World<E> {
                 self.fabric.links.move_apart(0, last, OVERSEAS);
                 self.fabric.feigns_distance = Some(1);
             }
+            Some(Unequal::LateNomination) => self.fabric.late_nominator = Some((0, NOMINATES_LATE)),
             Some(_) | None => {}
         }
     }
@@ -93,7 +95,7 @@ impl<E: Simulated> World<E> {
                     OVERSEAS / 1000,
                 );
             }
-            Some(Unequal::NamedLeader) => self.judge_successor(),
+            Some(Unequal::NamedLeader | Unequal::LateNomination) => self.judge_successor(),
             Some(Unequal::FeignedDistance) => {
                 let view = self.nodes[0].status().map_or(u64::MAX, |it| it.view);
                 self.expect_at_most(KEEPS_LEADER, "the view", view, 0);

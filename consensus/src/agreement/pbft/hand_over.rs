@@ -42,6 +42,10 @@ impl Pbft {
         if !self.can_hand_over() {
             return Err(TransferRefusal::NotLeading);
         }
+        if named == Some(self.id()) {
+            self.successors.on_named();
+            return Ok(());
+        }
         if let Some(named) = named {
             self.successors.check(named)?;
             for skipped in self.next_in_turn().take_while(|it| *it != named) {
@@ -68,8 +72,11 @@ impl Pbft {
         if !self.can_hand_over() || self.is_draining() {
             return;
         }
-        let skipping = self.successors.nominations().find(|(by, it)| self.is_skipped_by(*by, it));
-        if let Some((by, _)) = skipping {
+        let has_led = |by, view| by == primary(&self.core.membership, View(view));
+        let nomination = self.successors.last_nomination(has_led);
+        if nomination.is_some_and(|(_, it)| it.is_named && it.successor == self.id()) {
+            self.successors.on_named();
+        } else if let Some((by, _)) = nomination.filter(|(by, it)| self.is_skipped_by(*by, it)) {
             reached!("a primary passes its turn on");
             self.note_skip(by);
             self.begin_draining();
@@ -185,9 +192,7 @@ impl Pbft {
 
     /// Whether an earlier primary has nominated a member whose turn comes after this one.
     fn is_skipped_by(&self, by: ReplicaId, nomination: &Nomination) -> bool {
-        nomination.view < self.view.0
-            && by == primary(&self.core.membership, View(nomination.view))
-            && self.nominated_view(nomination).is_some_and(|view| self.view < view)
+        self.nominated_view(nomination).is_some_and(|view| self.view < view)
             && self.successors.fitness(nomination.successor) > Fitness::Unable
             && self.ms_until_skip(by) == 0
     }

@@ -309,7 +309,8 @@ impl Engine for Pbft {
         self.core.observe_links(links, &mut self.pace);
         let Core { id, membership, now_ms, .. } = &self.core;
         let others = membership.ids().filter(|it| it != id);
-        self.successors.observe(links, (*id, others), membership.sizes().quorum(), *now_ms);
+        self.successors.observe(links, others, membership.sizes().quorum(), *now_ms);
+        self.successors.note_reign((membership.epoch, self.view.0), self.core.base_timeout_ms());
         let backups = membership.ids().filter(|_| self.is_primary());
         self.receiving = backups.filter(|it| links.has_in_flight(*it)).collect();
     }

@@ -418,7 +418,8 @@ impl Engine for Raft {
         self.downlink.observe(links, self.peers.others.iter().copied());
         self.round_trips.observe(links, self.peers.others.iter().copied());
         let others = Vec::from_iter(self.voters().filter(|it| *it != self.id)).into_iter();
-        self.successors.observe(links, (self.id, others), self.majority(), self.now_ms);
+        self.successors.observe(links, others, self.majority(), self.now_ms);
+        self.successors.note_reign((self.membership.epoch, self.term.0), self.distant_timeout_ms());
         self.await_slow_entries(links);
         self.false_alarms.tick(links, self.election_timeout_ms(), self.now_ms);
         if self.false_alarms.doublings() > 0

@@ -24,6 +24,10 @@ impl Raft {
         named: Option<ReplicaId>,
     ) -> Result<(), TransferRefusal> {
         let Role::Leader(leadership) = &self.role else { return Err(TransferRefusal::NotLeading) };
+        if named == Some(self.id) {
+            self.successors.on_named();
+            return Ok(());
+        }
         if let Some(named) = named {
             self.successors.check(named)?;
             if !self.keeps_up(leadership, named) {
@@ -90,7 +94,10 @@ impl Raft {
         if let Role::Leader(leadership) = &mut self.role {
             leadership.transfer.take_if(|transfer| now_ms >= transfer.until_ms);
         }
-        if self.successors.should_yield()
+        let nomination = self.successors.last_nomination(|_, _| true);
+        if nomination.is_some_and(|(_, it)| it.is_named && it.successor == self.id) {
+            self.successors.on_named();
+        } else if self.successors.should_yield()
             && let Some(successor) = self.nearest_successor()
         {
             reached!("a far leader yields");

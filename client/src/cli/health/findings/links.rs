@@ -4,6 +4,7 @@ use conclave_client_lib::client::DetailedStatus;
 use conclave_consensus::agreement::candidacy::{is_distant, quorum_ms};
 use conclave_consensus::agreement::engine::ReplicaRole;
 use conclave_consensus::clients::frames::client_wire::Transfer;
+use std::collections::BTreeMap;
 
 use super::{Cluster, Finding, Severity, name, names};
 
@@ -63,7 +64,10 @@ pub(super) fn slow_leader(cluster: &Cluster<'_>) -> Option<Finding> {
 pub(super) fn far_leader(cluster: &Cluster<'_>) -> Option<Finding> {
     leaders(cluster).find_map(|leader| {
         let distance = |row: &DetailedStatus| {
-            let times = &row.details.as_ref()?.shortest_round_trip_ms;
+            let details = row.details.as_ref()?;
+            // Release 0.7 reports only the current round trips.
+            let current = details.round_trip_us.iter().map(|(id, us)| (*id, us / 1000));
+            let times = BTreeMap::from_iter(current.chain(details.shortest_round_trip_ms.clone()));
             let of_voters = times.iter().filter(|(id, _)| cluster.row(**id).is_some());
             let quorum_ms = quorum_ms(of_voters.map(|(_, it)| *it), cluster.sizes.quorum())?;
             let leader_ms = *times.get(&leader.replica.member.id)?;
@@ -199,9 +203,11 @@ mod tests {
         let mut rows = healthy(1000);
         said(&mut rows[0]).engine.role = "primary".to_owned();
         rows[1].details = details(r#"{"shortest_round_trip_ms":{"0":210,"2":10,"3":10,"9":1}}"#);
-        rows[2].details = details(r#"{"shortest_round_trip_ms":{"0":40,"1":10,"3":10}}"#);
+        rows[2].details = details(
+            r#"{"shortest_round_trip_ms":{"0":40,"1":10,"3":10},"round_trip_us":{"0":900000}}"#,
+        );
         assert_eq!(found(&rows).0, Vec::<&str>::new());
-        rows[3].details = details(r#"{"shortest_round_trip_ms":{"0":200,"1":10,"2":12}}"#);
+        rows[3].details = details(r#"{"round_trip_us":{"0":200000,"1":10000,"2":12000}}"#);
         let (conditions, text) = found(&rows);
         assert_eq!(conditions, ["far-leader"]);
         assert!(

@@ -115,7 +115,7 @@ impl Patience {
         } else if mistake!("endless-bytes-are-awaited") {
             u64::MAX
         } else if self.slow_peers.len() > f {
-            // A correct peer's batches come slowly, so a copy would help nobody.
+            // The link to a correct peer is full, and copies would only add to that.
             PATIENCE_MS_MAX
         } else if own.need == Need::Turn && !self.is_far_behind {
             // The batches of f liars may come before that turn.
