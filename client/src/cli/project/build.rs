@@ -7,6 +7,7 @@ use std::process::Command;
 use std::{env, fs, io};
 
 use super::cache::Cache;
+use super::host;
 use super::new::altered_library_file;
 use super::toolchain::{TARGET, Toolchain, output};
 use crate::cli::governance::module_file;
@@ -22,14 +23,22 @@ struct Built {
     compiler: String,
 }
 
-pub(super) fn build(project: &Path, format: Format) -> Result<(), Failure> {
+/// Builds the module that a compiler on `host` gives.
+pub(super) fn build(project: &Path, host: &str, format: Format) -> Result<(), Failure> {
     if let Some(file) = altered_library_file(project) {
         note(&format!(
             "{} is not that of this release of Conclave; review it as part of the rules",
             file.display()
         ));
     }
-    let Built { file, bytes, compiler } = compile(project, false)?;
+    let cargo = Cargo::of(project)?;
+    let is_reproducible = !host::is_windows(&cargo.host);
+    if !is_reproducible {
+        note(
+            "Rust on Windows gives another module than elsewhere, so build it under WSL 2 for a vote",
+        );
+    }
+    let Built { file, bytes, compiler } = compile(cargo, host, false)?;
     module_file::load("", 0, &bytes)?;
     let digest = conclave_module::digest(&bytes);
     fs::write(&file, &bytes).map_err(|error| Failure::file("write", Path::new(&file), &error))?;
@@ -38,13 +47,23 @@ pub(super) fn build(project: &Path, format: Format) -> Result<(), Failure> {
             &json!({"file": file, "sha256": digest, "bytes": bytes.len(), "compiler": compiler}),
         );
     }
-    note(&format!("the other owners get the same module from this project with {compiler}"));
+    if is_reproducible {
+        let option =
+            if host == host::COMMON { String::new() } else { format!(" and --as-built-on {host}") };
+        note(&format!(
+            "the other owners get the same module from this project with {compiler}{option}"
+        ));
+    }
     print(format!("{digest}  {file}\n").as_bytes())
 }
 
 /// Runs a module for the tests of a project, until they end.
 pub(super) fn serve_sandbox(name: &str, version: u32, path: &Path) -> Result<(), Failure> {
-    let bytes = if path.is_dir() { compile(path, true)?.bytes } else { read(path)? };
+    let bytes = if path.is_dir() {
+        compile(Cargo::of(path)?, host::COMMON, true)?.bytes
+    } else {
+        read(path)?
+    };
     let module = module_file::load(name, version, &bytes)?;
     conclave_application::process::serve(&module, io::stdin().lock(), io::stdout().lock()).map_err(
         |error| Failure::new(ExitCode::Error, format!("cannot serve the sandbox: {error}")),
@@ -56,6 +75,9 @@ pub(super) struct Cargo<'a> {
     rust: Toolchain<'a>,
     packages: Vec<Value>,
     flags: Vec<String>,
+    /// The host on which the compiler runs.
+    host: String,
+    wrapper: Option<PathBuf>,
 }
 
 impl<'a> Cargo<'a> {
@@ -78,7 +100,7 @@ impl<'a> Cargo<'a> {
         let packages = metadata["packages"].as_array().cloned().unwrap_or_default();
         let mut flags = vec![format!("-Clink-arg=-zstack-size={STACK_BYTES}")];
         flags.extend(neutral_paths(&rust, &packages)?);
-        Ok(Self { rust, packages, flags })
+        Ok(Self { host: host::of(&rust)?, rust, packages, flags, wrapper: None })
     }
 
     /// The command that builds in this directory, and prints the messages for [`module_in`].
@@ -93,12 +115,16 @@ impl<'a> Cargo<'a> {
         cargo.args([name, "--release", "--target", TARGET]);
         cargo.env("CARGO_TARGET_DIR", directory).env("CARGO_BUILD_BUILD_DIR", directory);
         cargo.env("CARGO_ENCODED_RUSTFLAGS", self.flags.join("\x1f")).env("CARGO_INCREMENTAL", "0");
+        cargo.envs(self.wrapper.iter().map(|it| ("RUSTC_WRAPPER", it)));
         cargo
     }
 }
 
-fn compile(project: &Path, is_quiet: bool) -> Result<Built, Failure> {
-    let (cargo, cache) = (Cargo::of(project)?, Cache::open()?);
+fn compile(mut cargo: Cargo<'_>, host: &str, is_quiet: bool) -> Result<Built, Failure> {
+    let cache = Cache::open()?;
+    if cargo.host != host && !host::is_windows(&cargo.host) {
+        cargo.wrapper = Some(host::write_wrapper(cache.path(), host)?);
+    }
     // Cargo judges a project's files by their times, which an archive can set. Only the packages that it has fetched never change.
     let home = env::var_os("CARGO_HOME")
         .map(PathBuf::from)

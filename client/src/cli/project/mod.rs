@@ -3,6 +3,7 @@
 mod build;
 mod cache;
 mod dev;
+mod host;
 mod new;
 mod toolchain;
 
@@ -34,6 +35,9 @@ enum Action {
         /// The project
         #[arg(default_value = ".", value_name = "DIR")]
         directory: PathBuf,
+        /// Gives the module that release 0.7 or earlier built on this host, such as aarch64-unknown-linux-gnu
+        #[arg(long, default_value = host::COMMON, hide_default_value = true, value_parser = host::parse, value_name = "HOST")]
+        as_built_on: String,
     },
     /// Runs a module for `Sandbox::built`, which speaks to it on standard input and output
     #[command(hide = true)]
@@ -53,7 +57,9 @@ impl Project {
         match self.action {
             Action::New { name } => new::create(&name)?,
             Action::Dev(dev) => return common.serve(dev.run()),
-            Action::Build { directory } => build::build(&directory, common.format(Format::Simple))?,
+            Action::Build { directory, as_built_on } => {
+                build::build(&directory, &as_built_on, common.format(Format::Simple))?;
+            }
             Action::Sandbox { name, number, path } => build::serve_sandbox(&name, number, &path)?,
         }
         Ok(ExitCode::Ok)
