@@ -90,6 +90,7 @@ fn a_primary_hands_over_past_a_stopped_replica_and_doctor_sees_no_fault_in_that(
         .says(&["is not connected"]);
     transfer(&cluster.nodes[first], &[]).succeeds();
     assert_eq!(cluster.primary(), (first + 2) % 4);
+    assert!(cluster.nodes[first].log_text().contains("handing over the lead"));
     cluster.conclave(0, &["put", "k", "1"]).succeeds();
     assert_eq!(cluster.nodes[first].status_number("view_changes"), Ok(0));
     let doctor = cluster.conclave(0, &["doctor", "--timeout", "3s"]);

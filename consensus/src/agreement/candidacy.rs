@@ -50,8 +50,8 @@ pub enum TransferRefusal {
     /// The named replica has no vote.
     #[error("replica {0} is not one of the other voters; see `conclave members`")]
     NoVoter(ReplicaId),
-    /// There is no connection to the named replica.
-    #[error("replica {0} is not connected")]
+    /// There is no connection to the named replica, or it hangs.
+    #[error("replica {0} is not connected, or does not respond")]
     Disconnected(ReplicaId),
     /// The named replica would hold up the writes.
     #[error("replica {0} has not caught up; try again when it is ready")]
@@ -59,11 +59,11 @@ pub enum TransferRefusal {
     /// This replica's turn comes before that of the named one, and it would keep the lead.
     #[error("the turn of replica {0} comes first, and only release 0.8 or later passes a turn on")]
     KeepsTurn(ReplicaId),
-    /// The replicas in between have lately passed their turns for this one, and do so again after so many seconds.
+    /// The replicas in between have lately passed their turns for this one, and do so again after so many seconds. That one is next.
     #[error(
-        "this replica has lately skipped others, and can do so again in {0} s; until then only the next in turn can take over"
+        "this replica has lately skipped others, and can do so again in {0} s; until then only replica {1}, the next in turn, can take over"
     )]
-    TooSoon(u64),
+    TooSoon(u64, ReplicaId),
 }
 
 impl Candidacy {

@@ -83,6 +83,11 @@ impl Successors {
         self.distant_since_ms = is_distant.then(|| self.distant_since_ms.unwrap_or(now_ms));
     }
 
+    /// Treats the voters that are not heard as disconnected. The connection to a process that hangs takes longer to end.
+    pub(crate) fn drop_silent(&mut self, is_heard: impl Fn(ReplicaId) -> bool) {
+        self.voters.iter_mut().filter(|(id, _)| !is_heard(**id)).for_each(|(_, it)| *it = None);
+    }
+
     /// Notes the view or term in which this replica is.
     pub(crate) fn note_reign(&mut self, reign: Reign, timeout_ms: u64) {
         let now_ms = self.now_ms;

@@ -18,7 +18,7 @@ pub struct TransferLeadershipArgs {
     #[arg(long, env = "CONCLAVE_HOME", value_name = "DIR")]
     home: PathBuf,
     /// The id of the replica that should lead. It then stays for ten minutes, even if it is far from the others.
-    #[arg(long, value_name = "ID")]
+    #[arg(long, value_name = "ID", value_parser = parse_id)]
     to: Option<u16>,
 }
 
@@ -37,4 +37,8 @@ pub fn run(args: TransferLeadershipArgs) -> Result<(), CommandError> {
     }?;
     writeln!(std::io::stdout().lock(), "{}", response.text())?;
     Ok(())
+}
+
+fn parse_id(text: &str) -> Result<u16, &'static str> {
+    text.parse().map_err(|_| "expected the number of a replica, as `conclave members` lists it")
 }

@@ -57,6 +57,11 @@ async fn hand_over(
         return conflict("this replica hands nothing over");
     };
     checked?;
+    if let Some(reason) =
+        shared.members.why_no_vote().filter(|_| shared.leader() != Some(shared.replica))
+    {
+        return conflict(reason);
+    }
     match shared.leader() {
         Some(leader) if leader == shared.replica => {}
         Some(leader) if to == Some(leader) => return Ok(format!("replica {leader} leads\n")),
@@ -84,7 +89,7 @@ async fn hand_over(
         }
         (Some(leader), _) => return Ok(format!("replica {leader} leads\n")),
         (None, _) => {
-            "no other replica has taken over: see whether a quorum is up and has caught up"
+            "no other replica has taken over yet: see whether a quorum is up and has caught up"
                 .to_owned()
         }
     };

@@ -1,6 +1,6 @@
 //! Passes the orders to hand over to the replica thread, which looks for them at each tick, and replies when the hand-over has ended.
 
-use conclave_consensus::agreement::candidacy::TransferRefusal;
+use conclave_consensus::agreement::candidacy::{Candidacy, Nomination, TransferRefusal};
 use conclave_consensus::agreement::engine::{Engine, Input};
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::host::{ReplicaEvent, ReplicaHost};
@@ -21,7 +21,11 @@ pub(crate) enum Cause {
 
 /// The means to make a running replica transfer its leadership.
 #[derive(Clone)]
-pub struct Leadership(Arc<Mutex<Vec<Order>>>);
+pub struct Leadership {
+    orders: Arc<Mutex<Vec<Order>>>,
+    /// The last hand-over that the log has explained.
+    explained: Arc<Mutex<Option<Nomination>>>,
+}
 
 /// Each order but that to stop has a connection, so the limit on those bounds them.
 struct Order {
@@ -32,13 +36,13 @@ struct Order {
 
 impl Leadership {
     pub(crate) fn new() -> Self {
-        Self(Arc::default())
+        Self { orders: Arc::default(), explained: Arc::default() }
     }
 
     /// Orders a hand-over, and returns the receiver of its outcome.
     pub(crate) fn hand_over(&self, cause: Cause) -> oneshot::Receiver<Outcome> {
         let (reply, outcome) = oneshot::channel();
-        let mut orders = self.0.lock();
+        let mut orders = self.orders.lock();
         orders.retain(|order| !order.reply.is_closed());
         orders.push(Order { cause: Some(cause), reply });
         outcome
@@ -46,7 +50,7 @@ impl Leadership {
 
     /// Replies to the orders that have ended, and gives the host the new ones. A step has to follow.
     pub(crate) fn serve<E: Engine>(&self, host: &mut ReplicaHost<E>) {
-        let mut orders = self.0.lock();
+        let mut orders = self.orders.lock();
         for Order { cause, reply } in std::mem::take(&mut *orders) {
             let outcome = match cause {
                 _ if reply.is_closed() => continue,
@@ -61,6 +65,25 @@ impl Leadership {
                 Some(outcome) => _ = reply.send(outcome),
                 None => orders.push(Order { cause: None, reply }),
             }
+        }
+    }
+
+    /// Logs a hand-over that has just begun, with its reason.
+    pub(crate) fn explain(&self, candidacy: Option<Candidacy>) {
+        let Some(Candidacy { nomination: Some(nomination), declines, .. }) = candidacy else {
+            return;
+        };
+        if self.explained.lock().replace(nomination) == Some(nomination) {
+            return;
+        }
+        let successor = nomination.successor.0;
+        if declines && self.orders.lock().is_empty() {
+            tracing::info!(
+                successor,
+                "yielding the lead, because this replica is far from the others"
+            );
+        } else {
+            tracing::info!(successor, "handing over the lead");
         }
     }
 }

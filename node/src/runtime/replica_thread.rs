@@ -164,7 +164,9 @@ impl<E: Engine + 'static> ReplicaThread<E> {
         self.verify.publish(self.host.engine().decode_context());
         if tick {
             self.show_members();
-            self.mesh.show_candidacy(self.host.engine().candidacy());
+            let candidacy = self.host.engine().candidacy();
+            self.leadership.iter().for_each(|it| it.explain(candidacy));
+            self.mesh.show_candidacy(candidacy);
         }
         self.carry_out();
     }

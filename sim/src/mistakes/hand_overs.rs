@@ -29,6 +29,12 @@ pub(super) const ALL: &[Mistake] = &[
         &[of(Transfer)],
     ),
     mistake(
+        "silent-successor-awaited",
+        "a hand-over waits for a successor that hangs, until its connection times out",
+        &[HANDS_OVER],
+        &[of(Transfer)],
+    ),
+    mistake(
         "far-leader-stays",
         "a far leader keeps the lead",
         &[LEADS_FROM_NEAR],

@@ -185,8 +185,9 @@ fn add_load(plan: &mut Plan, unequal: Unequal, random: &mut Random) {
         Unequal::RollingRestart | Unequal::OldRestart => restart_in_turn(plan, random),
         Unequal::Transfer => {
             if plan.protocol == Protocol::Pbft {
-                plan.faults
-                    .push((SECOND, Fault::Crash { id: 1, boundary: None, down: 20 * SECOND }));
+                // In some runs its connections have not timed out yet.
+                let at = random.between(SECOND, SETTLED - 5 * SECOND / 2);
+                plan.faults.push((at, Fault::Crash { id: 1, boundary: None, down: 20 * SECOND }));
             }
             plan.faults.push((SETTLED + SECOND, Fault::Transfer { place: Some(plan.n - 1) }));
             plan.heal_at = SETTLED + 5 * SECOND;

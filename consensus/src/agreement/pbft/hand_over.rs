@@ -53,7 +53,7 @@ impl Pbft {
                     return Err(TransferRefusal::KeepsTurn(skipped));
                 }
                 if let wait_ms @ 1.. = self.ms_until_skip(self.id()) {
-                    return Err(TransferRefusal::TooSoon(wait_ms.div_ceil(1000)));
+                    return Err(TransferRefusal::TooSoon(wait_ms.div_ceil(1000), skipped));
                 }
             }
         }
@@ -107,11 +107,10 @@ impl Pbft {
         self.hand_over.drains_until_ms.is_some()
     }
 
-    /// Whether this replica's successor has yet to begin its view. The quorum for that may need this replica.
+    /// Whether this replica's successor has yet to begin its view, or another one in its place. The quorum for that may need this replica.
     pub(super) fn awaits_successor(&self) -> bool {
         let awaited = self.successors.nomination().and_then(|it| self.nominated_view(&it));
-        let is_open = |view| self.view < view || (self.view == view && !self.active);
-        awaited.is_some_and(is_open) && self.core.reaches_quorum()
+        awaited.is_some_and(|view| self.view < view || !self.active) && self.core.reaches_quorum()
     }
 
     /// Whether this replica would not hold up writes as the primary.

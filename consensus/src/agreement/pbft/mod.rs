@@ -82,8 +82,8 @@ use crate::common::message::{Batch, EpochEnd};
 use crate::common::quorum::Quorums;
 use crate::common::types::{ClientId, Epoch, ReplicaId, Sequence, SessionId, Timestamp, View};
 use crate::common::version::Consent;
-use conclave_crypto::reached;
 use conclave_crypto::versions::Feature;
+use conclave_crypto::{mistake, reached};
 use std::collections::BTreeSet;
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -310,6 +310,8 @@ impl Engine for Pbft {
         let Core { id, membership, now_ms, .. } = &self.core;
         let others = membership.ids().filter(|it| it != id);
         self.successors.observe(links, others, membership.sizes().quorum(), *now_ms);
+        self.successors
+            .drop_silent(|it| self.core.hears(it) || mistake!("silent-successor-awaited"));
         self.successors.note_reign((membership.epoch, self.view.0), self.core.base_timeout_ms());
         let backups = membership.ids().filter(|_| self.is_primary());
         self.receiving = backups.filter(|it| links.has_in_flight(*it)).collect();

@@ -80,10 +80,11 @@ pub(super) fn far_leader(cluster: &Cluster<'_>) -> Option<Finding> {
             severity: Severity::Notice,
             condition: "far-leader",
             problem: format!(
-                "The leader {} is a round trip of {leader_ms} ms from voters that reach a quorum in {quorum_ms} ms.",
-                name(leader)
+                "The leader {} is a round trip of {leader_ms} ms from voters that reach a quorum in {} ms.",
+                name(leader),
+                quorum_ms.max(1)
             ),
-            advice: format!("If it has not yielded within a minute, {MOVE_THE_LEAD}"),
+            advice: format!("It should yield within a minute, or within ten if an operator has named it. If it stays, {MOVE_THE_LEAD}"),
         })
     })
 }
