@@ -99,7 +99,7 @@ fn links(figures: &Figures) -> Option<String> {
     });
     let (x, y) = extent(&series)?;
     let members = format!("members, each with an uplink of {MBIT} Mbit/s");
-    let x = Axis::linear(&members, x.least - 1.0, x.most + 1.0);
+    let x = Axis::linear(&members, x.least, x.most.max(x.least + 1.0));
     let y = Axis::linear("puts per second with 256 clients", 0.0, y.most * 1.15);
     Some(draw(Chart::new(x, y), &series).file("Throughput against members on limited links"))
 }

@@ -11,6 +11,8 @@ const LEFT: f64 = 48.0;
 const RIGHT: f64 = 14.0;
 const TOP: f64 = 14.0;
 const BOTTOM: f64 = 42.0;
+/// The height that a legend adds.
+const LEGEND: f64 = 18.0;
 
 /// The possible steps between marked values, as multiples of a power of ten.
 const STEPS: [f64; 4] = [1.0, 2.0, 5.0, 10.0];
@@ -83,14 +85,14 @@ pub struct Chart {
     x: Axis,
     y: Axis,
     svg: String,
-    /// The number of names in the legend.
-    names: u32,
+    /// The names in the legend, as parts of one text.
+    legend: String,
 }
 
 impl Chart {
     /// Draws the axes and their grid.
     pub fn new(x: Axis, y: Axis) -> Self {
-        let mut chart = Self { x, y, svg: String::new(), names: 0 };
+        let mut chart = Self { x, y, svg: String::new(), legend: String::new() };
         let (left, right, top, bottom) = (LEFT, WIDTH - RIGHT, TOP, HEIGHT - BOTTOM);
         for (value, text) in chart.y.marks.clone() {
             let y = chart.y_of(value);
@@ -178,11 +180,10 @@ impl Chart {
         }
     }
 
-    /// Adds a name to the legend below the chart.
+    /// Adds a name to the legend, which a chart in a file of its own has below it.
     pub fn name(&mut self, class: &str, name: &str) {
-        let (x, y, name) = (8 + 40 * self.names, HEIGHT - 6.0, escape(name));
-        self.add(&format!("<text class=\"name {class}\" x=\"{x}\" y=\"{y}\">{name}</text>"));
-        self.names += 1;
+        let _ =
+            write!(self.legend, "<tspan class=\"name {class}\" dx=\"12\">{}</tspan>", escape(name));
     }
 
     /// A label above a point and to its right, where a falling line leaves space.
@@ -203,11 +204,18 @@ impl Chart {
     }
 
     /// As [`Self::finish`], for a file of its own.
-    pub fn file(self, about: &str) -> String {
+    pub fn file(mut self, about: &str) -> String {
+        let height = if self.legend.is_empty() { HEIGHT } else { HEIGHT + LEGEND };
+        self.add(&format!(
+            "<text x=\"{}\" y=\"{}\">{}</text>",
+            LEFT - 12.0,
+            height - 6.0,
+            self.legend
+        ));
         let style = include_str!("file.css");
         let paper = "<rect class=\"paper\" width=\"100%\" height=\"100%\"/>";
         let inline =
-            svg(HEIGHT, about, &format!("<style>\n{style}</style>\n{paper}\n{}", self.svg));
+            svg(height, about, &format!("<style>\n{style}</style>\n{paper}\n{}", self.svg));
         inline.replacen("<svg", "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"640\"", 1)
     }
 }
