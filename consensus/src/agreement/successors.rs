@@ -16,7 +16,7 @@ pub(crate) const REST_MS: u64 = 600_000;
 const NOMINATION_MS: u64 = 10_000;
 
 /// A view or term, with its epoch.
-pub(crate) type Reign = (Epoch, u64);
+type EpochView = (Epoch, u64);
 
 /// How well a voter is suited to lead next, the worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,9 +46,9 @@ pub(crate) struct Successors {
     named: Option<ReplicaId>,
     /// This replica's nomination, and until when it holds.
     nomination: Option<(Nomination, u64)>,
-    current: Reign,
+    current: EpochView,
     /// The first of the views that have lately ended one after the other, and until when their leaders' nominations count.
-    ended: Option<(Reign, u64)>,
+    ended: Option<(EpochView, u64)>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -89,12 +89,12 @@ impl Successors {
     }
 
     /// Notes the view or term in which this replica is.
-    pub(crate) fn note_reign(&mut self, reign: Reign, timeout_ms: u64) {
+    pub(crate) fn note_view(&mut self, view: EpochView, timeout_ms: u64) {
         let now_ms = self.now_ms;
         self.ended
             .take_if(|(_, until_ms)| now_ms >= *until_ms && !mistake!("old-nomination-counts"));
-        let before = std::mem::replace(&mut self.current, reign);
-        if before != reign {
+        let before = std::mem::replace(&mut self.current, view);
+        if before != view {
             let first = self.ended.map_or(before, |(first, _)| first);
             self.ended = Some((first, now_ms + nomination_ms(timeout_ms)));
         }
@@ -160,7 +160,7 @@ impl Successors {
     }
 
     /// Shows the peers to whom this replica hands over the view or term that it leads.
-    pub(crate) fn nominate(&mut self, successor: ReplicaId, led: Reign, timeout_ms: u64) {
+    pub(crate) fn nominate(&mut self, successor: ReplicaId, led: EpochView, timeout_ms: u64) {
         let ((epoch, view), is_named) = (led, self.named.take() == Some(successor));
         let until_ms = self.now_ms + nomination_ms(timeout_ms);
         self.nomination = Some((Nomination { epoch, view, successor, is_named }, until_ms));
@@ -291,7 +291,7 @@ mod tests {
         }
         let mut author_at = |now_ms, view, has_led: fn(ReplicaId, u64) -> bool| {
             peers.show(&mut successors, now_ms);
-            successors.note_reign((Epoch(0), view), 1_000);
+            successors.note_view((Epoch(0), view), 1_000);
             successors.last_nomination(has_led).map(|(by, _)| by.0)
         };
         assert_eq!(author_at(0, 2, |_, _| true), Some(1));

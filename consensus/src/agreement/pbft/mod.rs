@@ -312,7 +312,7 @@ impl Engine for Pbft {
         self.successors.observe(links, others, membership.sizes().quorum(), *now_ms);
         self.successors
             .drop_silent(|it| self.core.hears(it) || mistake!("silent-successor-awaited"));
-        self.successors.note_reign((membership.epoch, self.view.0), self.core.base_timeout_ms());
+        self.successors.note_view((membership.epoch, self.view.0), self.core.base_timeout_ms());
         let backups = membership.ids().filter(|_| self.is_primary());
         self.receiving = backups.filter(|it| links.has_in_flight(*it)).collect();
     }

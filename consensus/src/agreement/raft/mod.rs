@@ -419,7 +419,7 @@ impl Engine for Raft {
         self.round_trips.observe(links, self.peers.others.iter().copied());
         let others = Vec::from_iter(self.voters().filter(|it| *it != self.id)).into_iter();
         self.successors.observe(links, others, self.majority(), self.now_ms);
-        self.successors.note_reign((self.membership.epoch, self.term.0), self.distant_timeout_ms());
+        self.successors.note_view((self.membership.epoch, self.term.0), self.distant_timeout_ms());
         self.await_slow_entries(links);
         self.false_alarms.tick(links, self.election_timeout_ms(), self.now_ms);
         if self.false_alarms.doublings() > 0
