@@ -97,6 +97,8 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
             return Ok(found(answer.encode()));
         }
         let mut work = BlockBudget::of_a_read();
+        // No ordered request has this position. At that of the last block's first one, a grant would choose the same lease.
+        let position = RequestPosition { index: u32::MAX, ..position };
         let answer = self.run(&mut view, &context, position, &mut work, operations)?;
         let is_too_long = if Call::is_in(operations) {
             answer == Reply::encode(&Err(CallError::BlockFull))

@@ -2,7 +2,7 @@
 
 use super::fixture::{Leasing, attaching, ended};
 use super::*;
-use crate::common::outcome::{Outcome, Refusal};
+use crate::common::outcome::{Found, Outcome, Refusal};
 use crate::execution::executor::fixture::{ADMIN, READER, WRITER, key, rejoin};
 use crate::execution::kv::Transaction;
 use crate::execution::kv::call::{Call, CallError, LeaseCall, LeaseResponse, Put, Renewal, Txn};
@@ -63,6 +63,14 @@ fn a_grant_takes_no_revision_and_is_checked() {
         let listed = leasing.lease(READER, LeaseCall::List { after });
         assert_eq!(listed, Ok(LeaseResponse::Listed { leases, more: false }));
     }
+}
+
+#[test]
+fn a_grant_that_comes_as_a_read_is_not_mistaken_for_the_last_ordered_one() {
+    let (mut leasing, grant) = (Leasing::new(), LeaseCall::Grant { lease: None, ttl_s: 9 });
+    leasing.lease(ADMIN, grant.clone()).unwrap();
+    let found = leasing.ledger.read(&key(ADMIN).public(), &Call::Lease(grant).encode());
+    assert_eq!(found.unwrap(), Found::NotReadOnly);
 }
 
 #[test]
