@@ -777,6 +777,8 @@ impl<E: Simulated> World<E> {
         let (now, timeout) = (self.fabric.now, self.timeout());
         match self.stability {
             Stability::Never => self.done = !self.prolong_slow_run(),
+            // A replica's clock may still be paused. Only a block after that aligns its idle timer with the others'.
+            Stability::Later if E::PROTOCOL.rotates() && now < self.settles_from => {}
             Stability::Later => {
                 self.stability = Stability::Settling(now.max(self.settles_from));
                 // A replica's turns are skipped until it has voted again, for which it needs a block.
