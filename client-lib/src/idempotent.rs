@@ -184,17 +184,29 @@ impl Client {
     ) -> Result<Option<RequestPosition>, ClientError> {
         let inquiry =
             Inquiry::KeyedCall { application: application.to_owned(), key: key.to_owned() };
-        let why = match self.inquire_of_quorum(&inquiry).await?.map(|it| Advice::decode(&it.answer))
-        {
+        let why = match self.look_up_at_quorum(&inquiry).await? {
             Some(Advice::KeyedCall(first)) => return Ok(first),
             _ if self.entry_of(self.key()).await?.is_none() => {
                 "a call is looked up with a client's key, and not with an owner's"
             }
-            _ => {
-                "a lookup needs release 0.8 or later on a quorum of the replicas, and too few have replied to it"
-            }
+            _ => "a lookup needs release 0.8 or later on a quorum of the replicas",
         };
         Err(ClientError::Invalid(why.to_owned()))
+    }
+
+    /// The reply of a quorum; `None` if the cluster is too old to give any. The cluster may work while this client is connected to
+    /// fewer than a quorum, and that says nothing about the replicas' release.
+    async fn look_up_at_quorum(&self, inquiry: &Inquiry) -> Result<Option<Advice>, ClientError> {
+        let began = Instant::now();
+        while began.elapsed() < self.timeout() / 2 {
+            match self.inquire_of_quorum(inquiry).await? {
+                Some(state) => return Ok(Some(Advice::decode(&state.answer))),
+                None if !self.has_version_4().await => return Ok(None),
+                None => sleep(RETRY_PAUSE).await,
+            }
+        }
+        let why = "no quorum of the replicas agrees on whether the call has run; try again, and if it stays so, run `conclave doctor`";
+        Err(ClientError::Answer(why.to_owned()))
     }
 
     async fn earlier_call(&self, position: RequestPosition) -> Option<EarlierCall> {

@@ -7,7 +7,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader, Write as _};
-use std::net::SocketAddr;
+use std::net::{SocketAddr, UdpSocket};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -116,6 +116,16 @@ fn a_lookup_runs_nothing_and_calls_no_outcome_final_that_is_not() {
         "unknown_application"
     );
     cluster.owner(0, &["lookup", "bank", "--idempotency-key", "a b"]).exits(3).says(&["owner"]);
+
+    // Two replicas answer an ordered request, but a lookup needs three.
+    let silent = UdpSocket::bind("127.0.0.1:0").expect("a free port");
+    let nowhere = silent.local_addr().expect("a bound socket");
+    let file = cluster.client_home(0).join("client.toml");
+    let text = fs::read_to_string(&file).expect("our own file");
+    fs::write(file, format!("{text}\n[addresses]\n2 = \"{nowhere}\"\n3 = \"{nowhere}\"\n"))
+        .expect("our own file");
+    let arguments = ["lookup", "bank", "--idempotency-key", "a b", "--timeout", "10s"];
+    cluster.conclave(0, &arguments).exits(2).says(&["no quorum of the replicas agrees"]);
 }
 
 #[test]
