@@ -230,7 +230,7 @@ fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
 }
 
 fn lock(file: &File) -> io::Result<bool> {
-    match file.try_lock() {
+    match conclave_system::lock::try_lock(file) {
         Ok(()) => Ok(true),
         Err(TryLockError::WouldBlock) => Ok(false),
         Err(TryLockError::Error(error)) => Err(error),

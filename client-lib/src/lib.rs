@@ -217,6 +217,8 @@ pub mod lock;
 mod names;
 mod own_fault;
 mod own_replicas;
+#[cfg(windows)]
+mod plain_udp;
 mod proven_height;
 mod range_counts;
 mod renewal;

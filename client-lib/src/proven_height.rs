@@ -187,7 +187,7 @@ impl ProvenHeight {
         let mut file =
             options.read(true).write(true).create(true).truncate(false).open(&self.path)?;
         // Do not wait for another process that holds the lock: it may be suspended, and the next call tries again.
-        file.try_lock()?;
+        conclave_system::lock::try_lock(&file)?;
         if read_height(&mut file, self.cluster)? >= self.highest {
             return Ok(());
         }

@@ -49,5 +49,13 @@ fn open(v6: bool) -> io::Result<Endpoint> {
     socket.bind(&any.into())?;
     let mut config = EndpointConfig::default();
     config.max_udp_payload_size(MTU_MAX).map_err(io::Error::other)?;
-    Endpoint::new(config, None, socket.into(), Arc::new(TokioRuntime))
+    let runtime = Arc::new(TokioRuntime);
+    let socket = std::net::UdpSocket::from(socket);
+    #[cfg(windows)]
+    if let Err(error) = quinn::udp::UdpSocketState::new((&socket).into()) {
+        tracing::debug!(%error, "the system refuses an option of UDP, so packets stay small");
+        let plain = crate::plain_udp::PlainUdp::new(socket)?;
+        return Endpoint::new_with_abstract_socket(config, None, Arc::new(plain), runtime);
+    }
+    Endpoint::new(config, None, socket, runtime)
 }

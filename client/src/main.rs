@@ -12,5 +12,6 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> std::process::ExitCode {
     conclave_client::cli::enable_watchdog();
-    conclave_client::cli::run(std::env::args_os()).into()
+    conclave_system::process::with_main_stack(|| conclave_client::cli::run(std::env::args_os()))
+        .into()
 }

@@ -3,7 +3,6 @@
 use crate::error::ConfigError;
 use std::fs;
 use std::io::{self, Write as _};
-use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -21,7 +20,7 @@ pub fn write_whole(path: &Path, bytes: &[u8]) -> io::Result<()> {
 /// # Errors
 /// When the file system refuses.
 pub fn sync_parent(path: &Path) -> io::Result<()> {
-    fs::File::open(directory_of(path))?.sync_all()
+    conclave_system::files::sync_directory(directory_of(path))
 }
 
 /// The directory in which a file lies; `.` for a bare name.
@@ -43,7 +42,7 @@ pub(crate) fn create_directory(path: &Path) -> Result<(), ConfigError> {
 /// Makes a directory that only its user may read, for it will hold keys and values of the whole cluster. An existing
 /// directory keeps its mode.
 pub(crate) fn create_private_directory(path: &Path) -> Result<(), ConfigError> {
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(unwritten(path))
+    conclave_system::private::create_directories(path).map_err(unwritten(path))
 }
 
 /// As [`write_whole`], for a file of the configuration.

@@ -158,17 +158,9 @@ impl Drop for Section {
     }
 }
 
-/// A browser has no such clock.
-#[cfg(target_arch = "wasm32")]
-fn thread_time() -> u64 {
-    0
-}
-
 /// CPU time of this thread. Nanoseconds.
-#[cfg(not(target_arch = "wasm32"))]
 fn thread_time() -> u64 {
-    let time = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
-    u64::try_from(time.tv_sec * 1_000_000_000 + time.tv_nsec).unwrap_or(0)
+    u64::try_from(conclave_system::clock::thread_time().as_nanos()).unwrap_or(0)
 }
 
 #[cfg(test)]

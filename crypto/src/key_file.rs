@@ -1,10 +1,11 @@
 //! Reads and writes the file of a key, whatever its format, without exposing the secret to other users or leaving it in freed memory.
 
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io::{self, Read as _, Write as _};
-use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
+use conclave_system::files::{is_regular, sync_directory};
+use conclave_system::private::{self, Access};
 use zeroize::Zeroizing;
 
 use crate::keys::{KeyError, PublicKey};
@@ -16,8 +17,7 @@ const FILE_BYTES_MAX: usize = 16 * 1024;
 pub struct KeyFile {
     path: PathBuf,
     text: Zeroizing<String>,
-    mode: u32,
-    owner: u32,
+    access: Access,
 }
 
 /// The text without the changes that mail, editors and secret stores make: a byte order mark, empty lines, white space around a
@@ -39,9 +39,7 @@ impl KeyFile {
         let read = |source: io::Error| KeyError::Read { path: path.to_path_buf(), source };
 
         let mut file = File::open(path).map_err(|error| read(explained(path, error)))?;
-        // The mode is asked of the open file, so that nobody can swap the file after the check.
-        let metadata = file.metadata().map_err(read)?;
-        if !metadata.is_file() {
+        if !is_regular(&file) {
             return Err(malformed("it is not a regular file".to_owned()));
         }
         // One buffer of full size from the start: growing it would leave copies of the key in freed memory.
@@ -53,8 +51,7 @@ impl KeyFile {
         let text = std::str::from_utf8(&text[..length])
             .map_err(|_| malformed("it is not text in UTF-8".to_owned()))?;
         let text = Zeroizing::new(bare_lines(text));
-        let (mode, owner) = (metadata.permissions().mode() & 0o7777, metadata.uid());
-        Ok(Self { path: path.to_path_buf(), text, mode, owner })
+        Ok(Self { path: path.to_path_buf(), text, access: Access::of(&file).map_err(read)? })
     }
 
     /// The path from which it was read.
@@ -67,30 +64,29 @@ impl KeyFile {
         &self.text
     }
 
-    /// Checks that the file's mode is fit for a private key.
+    /// Checks that the file is fit for a private key.
     ///
     /// # Errors
     /// When other users can reach the file.
     pub fn require_private(&self) -> Result<(), KeyError> {
-        if is_exposed(self.mode, self.owner, rustix::process::geteuid().as_raw()) {
-            return Err(KeyError::Permissions { path: self.path.clone(), mode: self.mode });
+        if !self.access.suits_a_key() {
+            return Err(KeyError::Permissions { path: self.path.clone(), mode: self.access.mode });
         }
         Ok(())
     }
 
-    /// Writes a new key file with mode 0600, and returns once it is on disk.
+    /// Writes a new key file that only its user can reach, and returns once it is on disk.
     ///
     /// # Errors
     /// When there is a file already, or it cannot be written. No half-written file stays behind.
     pub fn write_new(path: &Path, text: &str) -> Result<(), KeyError> {
         let write = |source: io::Error| KeyError::Write { path: path.to_path_buf(), source };
-        let mut file =
-            OpenOptions::new().write(true).create_new(true).mode(0o600).open(path).map_err(
-                |source| match source.kind() == io::ErrorKind::AlreadyExists {
-                    true => KeyError::Exists { path: path.to_path_buf() },
-                    false => write(source),
-                },
-            )?;
+        let mut file = private::create_new(path).map_err(|source| {
+            match source.kind() == io::ErrorKind::AlreadyExists {
+                true => KeyError::Exists { path: path.to_path_buf() },
+                false => write(source),
+            }
+        })?;
         let written = file.write_all(text.as_bytes()).and_then(|()| file.sync_all());
         if let Err(source) = written {
             // The first error is the one that tells the operator something.
@@ -99,7 +95,7 @@ impl KeyFile {
         }
         // The name of the file is durable only with its directory.
         let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-        File::open(parent.unwrap_or(Path::new("."))).and_then(|dir| dir.sync_all()).map_err(write)
+        sync_directory(parent.unwrap_or(Path::new("."))).map_err(write)
     }
 }
 
@@ -114,13 +110,6 @@ fn explained(path: &Path, error: io::Error) -> io::Error {
     error
 }
 
-/// Whether a key file lets others reach the key. Orchestrators mount secrets as files of root which the process may read
-/// by its group; anywhere else a group has other members.
-fn is_exposed(mode: u32, owner: u32, user: u32) -> bool {
-    let mounted = owner == 0 && user != 0;
-    mode & if mounted { 0o037 } else { 0o077 } != 0
-}
-
 /// Fills `buffer` as far as the file reaches.
 fn read_up_to(file: &mut File, buffer: &mut [u8]) -> io::Result<usize> {
     let mut length = 0;
@@ -133,26 +122,4 @@ fn read_up_to(file: &mut File, buffer: &mut [u8]) -> io::Result<usize> {
         }
     }
     Ok(length)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::is_exposed;
-
-    #[test]
-    fn a_key_that_its_group_can_read_is_accepted_only_if_root_owns_it() {
-        let (root, node) = (0, 1000);
-        for (mode, owner, user, exposed) in [
-            (0o600, node, node, false),
-            (0o640, node, node, true),
-            (0o604, node, node, true),
-            (0o440, root, node, false),
-            (0o640, root, node, false),
-            (0o660, root, node, true),
-            (0o644, root, node, true),
-            (0o440, root, root, true),
-        ] {
-            assert_eq!(is_exposed(mode, owner, user), exposed, "{mode:04o} of {owner} for {user}");
-        }
-    }
 }

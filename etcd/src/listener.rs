@@ -1,13 +1,10 @@
 //! The ports and Unix sockets on which the gateway accepts connections.
 
-use std::fs::{self, Permissions};
-use std::io;
+use conclave_system::unix_socket::{self, Peer, SocketFile};
 use std::net::SocketAddr;
-use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _, PermissionsExt as _};
-use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpListener, TcpStream, UnixListener, UnixSocket, UnixStream};
+use tokio::net::{TcpListener, TcpStream};
 
 use crate::caller::{Caller, CallerId};
 use crate::log::is_news;
@@ -16,11 +13,6 @@ use crate::tls::{Admitted, Tls};
 /// The pause after a connection could not be accepted, as when the process has too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// The socket's user and its group may connect.
-const SOCKET_MODE: u32 = 0o660;
-
-const BACKLOG: u32 = 1024;
-
 /// A connection of any kind. One boxed type keeps the HTTP server from being compiled for each.
 pub(crate) trait Connection: AsyncRead + AsyncWrite + Send + Unpin {}
 
@@ -28,15 +20,14 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
 
 pub(crate) enum Listener {
     Tcp(TcpListener, Option<Tls>),
-    Unix(UnixListener, Need),
+    Unix(unix_socket::Listener),
 }
 
 /// Something that a listener needs in order to accept clients.
 #[derive(Clone)]
 pub(crate) enum Need {
     Certificate(Tls),
-    /// The path of a Unix socket, and its inode.
-    SocketFile(PathBuf, u64),
+    SocketFile(SocketFile),
 }
 
 impl Need {
@@ -44,12 +35,9 @@ impl Need {
     pub(crate) fn trouble(&self) -> Option<String> {
         match self {
             Self::Certificate(tls) => tls.trouble(),
-            Self::SocketFile(path, inode) => {
-                let is_there = path.metadata().is_ok_and(|file| file.ino() == *inode);
-                let path = path.display();
-                (!is_there)
-                    .then(|| format!("the socket {path} was deleted; start the gateway again"))
-            }
+            Self::SocketFile(file) => (!file.is_there()).then(|| {
+                format!("the socket {} was deleted; start the gateway again", file.path.display())
+            }),
         }
     }
 }
@@ -57,35 +45,14 @@ impl Need {
 /// A connection before its handshake.
 pub(crate) enum Accepted {
     Tcp(TcpStream, SocketAddr, Option<Tls>),
-    Unix(UnixStream),
+    Unix(unix_socket::Stream),
 }
 
 impl Listener {
-    /// Makes a Unix socket. It replaces one on which nobody listens, as a killed gateway leaves it.
-    pub(crate) async fn unix(path: &Path) -> io::Result<Self> {
-        if let Ok(found) = path.symlink_metadata() {
-            if !found.file_type().is_socket() {
-                return Err(io::Error::other("something that is not a socket has this name"));
-            }
-            if UnixStream::connect(path)
-                .await
-                .is_err_and(|it| it.kind() == io::ErrorKind::ConnectionRefused)
-            {
-                fs::remove_file(path)?;
-            }
-        }
-        // Nobody can connect between these two steps.
-        let socket = UnixSocket::new_stream()?;
-        socket.bind(path)?;
-        fs::set_permissions(path, Permissions::from_mode(SOCKET_MODE))?;
-        let need = Need::SocketFile(path.to_owned(), path.metadata()?.ino());
-        Ok(Self::Unix(socket.listen(BACKLOG)?, need))
-    }
-
     pub(crate) fn need(&self) -> Option<Need> {
         match self {
             Self::Tcp(_, tls) => tls.clone().map(Need::Certificate),
-            Self::Unix(_, need) => Some(need.clone()),
+            Self::Unix(socket) => Some(Need::SocketFile(socket.file.clone())),
         }
     }
 
@@ -95,7 +62,7 @@ impl Listener {
                 Self::Tcp(port, tls) => {
                     port.accept().await.map(|(it, from)| Accepted::Tcp(it, from, tls.clone()))
                 }
-                Self::Unix(socket, _) => socket.accept().await.map(|(it, _)| Accepted::Unix(it)),
+                Self::Unix(socket) => socket.accept().await.map(Accepted::Unix),
             };
             match accepted {
                 Ok(accepted) => return accepted,
@@ -122,7 +89,7 @@ impl Accepted {
     pub(crate) fn caller(&self) -> Option<CallerId> {
         match self {
             Self::Tcp(_, from, _) => Some(CallerId::Address(from.ip())),
-            Self::Unix(socket) => Some(CallerId::User(socket.peer_cred().ok()?.uid())),
+            Self::Unix(socket) => Some(CallerId::User(Peer::of(socket)?.uid)),
         }
     }
 
@@ -141,8 +108,8 @@ impl Accepted {
                 (Box::new(connection), Caller::Certified { from, to, names }, Some(admitted))
             }
             Self::Unix(socket) => {
-                let process = socket.peer_cred().ok()?;
-                (Box::new(socket), Caller::Process { uid: process.uid(), pid: process.pid() }, None)
+                let Peer { uid, pid } = Peer::of(&socket)?;
+                (Box::new(socket), Caller::Process { uid, pid }, None)
             }
         };
         Some(Opened { connection, caller, admitted })

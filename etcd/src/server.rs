@@ -82,7 +82,8 @@ impl Server {
     /// If the socket cannot be made, or another program listens on it.
     pub async fn bind_unix(path: &Path) -> io::Result<Self> {
         let url = format!("unix://{}", std::path::absolute(path)?.display());
-        Ok(Self { listeners: vec![Listener::unix(path).await?], probes: None, url })
+        let socket = conclave_system::unix_socket::Listener::bind(path).await?;
+        Ok(Self { listeners: vec![Listener::Unix(socket)], probes: None, url })
     }
 
     /// Also listens where the other one does.

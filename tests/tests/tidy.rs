@@ -173,6 +173,7 @@ fn sources() -> Vec<Source> {
     for package in [
         "application",
         "module",
+        "system",
         "crypto",
         "consensus",
         "config",
@@ -461,6 +462,24 @@ fn every_package_takes_part_in_the_workspaces_lints() {
         }
     }
     fail_if_any("the lints are the workspace's", &found);
+}
+
+/// Such code would not compile for Windows, or would do something else there.
+#[test]
+fn the_command_line_and_the_libraries_reach_the_system_through_one_crate() {
+    let exempt = ["system", "node", "sim", "tests", "benches", "client/src/cli/coordination/job"];
+    let interfaces =
+        ["std::os::", "rustix::", "libc::", "::unix::", "::windows::", "var(\"HOME\")"];
+    let mut found = String::new();
+    for source in sources().iter().filter(|it| !it.is_test) {
+        let is_bound = !exempt.iter().any(|it| is_in(&source.path, it));
+        for (number, line) in source.lines() {
+            if is_bound && interfaces.iter().any(|it| code(line).contains(it)) {
+                writeln!(found, "{}:{number}: {}", source.path, line.trim()).unwrap();
+            }
+        }
+    }
+    fail_if_any("what differs between systems belongs into conclave-system", &found);
 }
 
 #[test]

@@ -4,6 +4,7 @@
 
 use crate::error::{ArchiveError, Cause};
 use conclave_config::archive::read_credentials;
+use conclave_system::places::HOME_VARIABLE;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key};
 use object_store::prefix::PrefixStore;
 use object_store::{ClientConfigKey, ClientOptions, ObjectStore, RetryConfig};
@@ -65,7 +66,7 @@ fn variable<'a>(variables: &'a Variables, name: &str) -> Option<&'a str> {
 
 /// The first of these files: the one that a variable names, the replica's, and the user's.
 fn file_of(variables: &Variables, own_file: Option<&Path>) -> Option<PathBuf> {
-    let users = variable(variables, "HOME").map(|it| Path::new(it).join(".aws/credentials"));
+    let users = variable(variables, HOME_VARIABLE).map(|it| Path::new(it).join(".aws/credentials"));
     let named = variable(variables, "AWS_SHARED_CREDENTIALS_FILE").map(PathBuf::from);
     named.or_else(|| own_file.map(Path::to_owned).into_iter().chain(users).find(|it| it.exists()))
 }

@@ -5,7 +5,6 @@ use crate::layout::SNAPSHOTS;
 use object_store::local::LocalFileSystem;
 use std::fs::{self, File};
 use std::io::ErrorKind;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -41,12 +40,8 @@ impl Folder {
 
     /// If the free space is unknown, the write finds out.
     pub(super) fn has_room(&self, bytes: u64) -> bool {
-        let disk = |path: &PathBuf| path.metadata().ok().map(|it| it.dev());
-        let is_shared =
-            disk(&self.path).is_some_and(|own| self.spared.iter().any(|it| disk(it) == Some(own)));
-        let free =
-            rustix::fs::statvfs(&self.path).map(|it| it.f_bavail.saturating_mul(it.f_frsize));
-        !is_shared || free.ok().is_none_or(|free| free >= bytes + RESERVE_BYTES)
+        let free = conclave_system::files::free_bytes_if_shared(&self.path, &self.spared);
+        free.is_none_or(|free| free >= bytes + RESERVE_BYTES)
     }
 
     /// Syncs the snapshots that are being written, since one sync of gigabytes would hold up the journal's. Deletes those that

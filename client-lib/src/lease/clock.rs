@@ -1,10 +1,10 @@
 //! The time of a lease's holder, which has to go on while the machine is suspended, as the replicas' timers do.
 //!
-//! [`Instant`] and tokio's timers stop during a suspension; `CLOCK_BOOTTIME` does not. Since a lease states its end as
+//! [`Instant`] and tokio's timers stop during a suspension; [`since_boot`] does not. Since a lease states its end as
 //! an `Instant`, this module notes when the two clocks drift apart, and so tells how much time an `Instant` has missed.
 
+pub use conclave_system::clock::since_boot;
 use parking_lot::Mutex;
-use rustix::time::{ClockId, clock_gettime};
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
@@ -19,11 +19,6 @@ const SUSPENSIONS_MAX: usize = 64;
 
 static SUSPENSIONS: LazyLock<Mutex<Suspensions>> =
     LazyLock::new(|| Mutex::new(Suspensions::new(since_boot(), Instant::now())));
-
-/// The time since the machine's boot, with all suspensions. It is the same in all processes.
-pub fn since_boot() -> Duration {
-    Duration::try_from(clock_gettime(ClockId::Boottime)).unwrap_or_default()
-}
 
 /// Sleeps until no time is `remaining`, even if the machine is suspended meanwhile.
 pub async fn sleep_while(remaining: impl Fn() -> Duration) {

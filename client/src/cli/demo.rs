@@ -5,11 +5,10 @@ use clap::{Args, Parser};
 use conclave_config::{Algorithm, ExitCode, Protocol};
 use conclave_consensus::common::quorum::Faults;
 use std::net::SocketAddr;
-use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::cluster::node::{find_program, node_binary, own_binary};
+use super::cluster::node::{find_program, node_binary, own_binary, require_replicas};
 use super::common::Common;
 use super::output::Failure;
 
@@ -46,6 +45,7 @@ impl Demo {
     /// Replaces this process by `conclave-demo`, which therefore gets its signals and decides its exit code. Returns
     /// only if that fails.
     pub(super) fn run(self) -> Result<ExitCode, Failure> {
+        require_replicas()?;
         let own = own_binary()?;
         let program = find_program(&own, PROGRAM).ok_or_else(|| {
             let message = format!(
@@ -55,7 +55,8 @@ impl Demo {
             );
             Failure::new(ExitCode::Io, message)
         })?;
-        let error = self.command(&program, &node_binary()?).exec();
+        let error =
+            conclave_system::process::replace_by(&mut self.command(&program, &node_binary()?));
         Err(Failure::file("run", &program, &error))
     }
 

@@ -7,7 +7,6 @@ use conclave_consensus::execution::kv::call::{KeyRange, Revision};
 use conclave_records::Layout;
 use serde_json::{Value, json};
 use std::ffi::OsString;
-use std::os::unix::ffi::OsStrExt as _;
 use std::path::PathBuf;
 
 use crate::cli::common::{Common, closing};
@@ -70,7 +69,7 @@ impl Export {
     ) -> Result<(Value, String), Failure> {
         let source = Source::new(
             &common.connect()?,
-            self.prefix.as_bytes().to_vec(),
+            self.prefix.as_encoded_bytes().to_vec(),
             self.decryption.clone(),
         );
         let (meter, directory) = (Meter::new(0), destination.directory());
@@ -92,7 +91,7 @@ impl Export {
         destination: &Destination,
         at: When,
     ) -> Result<(Value, String), Failure> {
-        let keys = KeyRange::prefix(self.prefix.as_bytes());
+        let keys = KeyRange::prefix(self.prefix.as_encoded_bytes());
         self.past
             .read(common, self.observer, &self.decryption, async |reader, source| {
                 let selection = reader.rows(keys, at).await?;

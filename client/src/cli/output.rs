@@ -119,7 +119,7 @@ pub(super) fn note(text: &str) {
 #[must_use]
 pub fn coloured() -> bool {
     let refused = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
-    !refused && io::stderr().is_terminal()
+    !refused && io::stderr().is_terminal() && conclave_system::streams::enable_colours()
 }
 
 /// Prints one JSON document and a line feed.

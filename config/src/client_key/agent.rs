@@ -2,7 +2,6 @@
 
 use conclave_crypto::{ExternalSigner, KeyError, PublicKey, SecretKey, Signature, SigningError};
 use parking_lot::Mutex;
-use socket2::{Domain, SockAddr, Socket, Type};
 use ssh_agent_client_rs::{Client, Error};
 use ssh_key::public::{Ed25519PublicKey, KeyData};
 use std::io;
@@ -76,11 +75,7 @@ impl Agent {
     }
 
     fn connect(&self) -> io::Result<Client> {
-        let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
-        // This timeout also bounds `connect`, which waits once the backlog of a stalled agent is full.
-        socket.set_write_timeout(Some(TIMEOUT))?;
-        socket.set_read_timeout(Some(TIMEOUT))?;
-        socket.connect(&SockAddr::unix(&self.socket)?)?;
+        let socket = conclave_system::agent::connect(&self.socket, TIMEOUT)?;
         Ok(Client::with_read_write(Box::new(socket)))
     }
 

@@ -19,9 +19,9 @@ pub use passphrase::{PASSPHRASE_VARIABLE, Passphrase};
 use crate::error::ConfigError;
 use crate::files::{complete, create_private_directory, directory_of, partial};
 use conclave_crypto::{KeyFile, PublicKey, SecretKey};
+use conclave_system::lock::DirectoryLock;
 use openssh::Content;
 use std::fs;
-use std::os::unix::fs::{MetadataExt as _, chown};
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
@@ -44,7 +44,7 @@ pub enum KeySource<'a> {
 pub struct KeyAccess {
     /// By default the passphrase is in the file that [`PASSPHRASE_VARIABLE`] names, or else typed on the terminal.
     pub passphrase: Option<Passphrase>,
-    /// The agent's socket; by default `SSH_AUTH_SOCK`.
+    /// The agent's socket; by default `SSH_AUTH_SOCK`, or else on Windows the pipe of its service.
     pub agent: Option<PathBuf>,
 }
 
@@ -103,15 +103,13 @@ pub fn set_passphrase(
         return Err(invalid(path, "this file has another key, and a key is never overwritten"));
     }
     let text = passphrase.map_or_else(|| key.to_pem(), |it| openssh::encrypt(key, it));
-    // Two processes must not share the partial file. Some network file systems lock no directories.
-    let directory = fs::File::open(directory_of(path)).map_err(unwritten)?;
-    let _ = directory.lock();
+    // Two processes must not share the partial file.
+    let _lock = DirectoryLock::take(directory_of(path)).map_err(unwritten)?;
     let (old, new) = (fs::metadata(path).map_err(unwritten)?, partial(path));
     let _ = fs::remove_file(&new);
     KeyFile::write_new(&new, &text)?;
     // If root changes the passphrase, the key's user must still be able to read the file.
-    let kept = chown(&new, Some(old.uid()), Some(old.gid()))
-        .and_then(|()| fs::set_permissions(&new, old.permissions()));
+    let kept = conclave_system::owner::inherit(&new, &old);
     kept.inspect_err(|_| drop(fs::remove_file(&new))).map_err(unwritten)?;
     complete(path)
 }
@@ -190,7 +188,7 @@ fn unlock(file: &KeyFile, access: &KeyAccess) -> Result<SecretKey, ConfigError> 
     match openssh::parse(file)? {
         None => Ok(SecretKey::from_pem(file)?),
         Some((public, Content::Public)) => {
-            let socket = access.agent.clone().or_else(|| path_in("SSH_AUTH_SOCK"));
+            let socket = access.agent.clone().or_else(conclave_system::agent::usual);
             Ok(agent::open(path, public, socket)?)
         }
         Some((_, Content::Private(key))) => {

@@ -10,10 +10,10 @@ use conclave_consensus::execution::governance::seals::{FormerKey, Generation, Re
 use conclave_crypto::encryption_key::EncryptionKey;
 use conclave_crypto::envelope::Secret;
 use conclave_crypto::{Digest, SecretKey};
+use conclave_system::files::Stamp;
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::IsTerminal as _;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -41,8 +41,7 @@ pub struct EncryptionKeys {
 #[derive(Debug)]
 struct KeyFile {
     path: PathBuf,
-    /// Its inode, and when its content, owner or permissions last changed.
-    stamp: Option<(u64, i64, i64)>,
+    stamp: Option<Stamp>,
     listed: Instant,
     content: Option<Result<Arc<EncryptionKey>, String>>,
 }
@@ -61,8 +60,7 @@ impl EncryptionKeys {
         let found = BTreeMap::from_iter(entries.filter_map(|entry| {
             let number: u32 =
                 entry.file_name().to_str()?.strip_prefix(FILE_PREFIX)?.parse().ok()?;
-            let about = fs::metadata(entry.path()).ok();
-            let stamp = about.map(|it| (it.ino(), it.ctime(), it.ctime_nsec()));
+            let stamp = fs::metadata(entry.path()).ok().as_ref().map(Stamp::of);
             Some((
                 number,
                 KeyFile { path: entry.path(), stamp, listed: Instant::now(), content: None },

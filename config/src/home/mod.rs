@@ -56,6 +56,7 @@ use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::common::version::{ClusterVersion, LeftBehind};
 use conclave_crypto::signature::Signed;
 use conclave_crypto::{Digest, SecretKey};
+use conclave_system::lock::DirectoryLock;
 use consent_file::ConsentFile;
 use members_file::MembersFile;
 use node_config::NodeConfig;
@@ -387,21 +388,19 @@ pub(crate) fn default_http(member: &Member) -> Option<SocketAddr> {
 }
 
 /// Makes the home's directory, locks it against every other `init`, and refuses a home that is taken.
-fn lock_vacant(home: &Path, given: &[&Path]) -> Result<fs::File, ConfigError> {
+fn lock_vacant(home: &Path, given: &[&Path]) -> Result<DirectoryLock, ConfigError> {
     let write = |source| ConfigError::Write { path: home.to_path_buf(), source };
     create_directory(home)?;
-    let directory = fs::File::open(home).map_err(write)?;
-    // Some network file systems lock no directories, and there nothing is lost but this protection.
-    if matches!(directory.try_lock(), Err(fs::TryLockError::WouldBlock)) {
+    let Some(lock) = DirectoryLock::try_take(home).map_err(write)? else {
         return Err(ConfigError::Exists {
             path: home.to_path_buf(),
             what: "is being made by another `init`",
             advice: "wait until that one has ended",
         });
-    }
+    };
     remove_half_made(home).map_err(write)?;
     require_vacant(home, given)?;
-    Ok(directory)
+    Ok(lock)
 }
 
 /// Removes what a crash left of an earlier attempt to make this home. No replica ever ran on its journal: one starts only

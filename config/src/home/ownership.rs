@@ -2,9 +2,8 @@
 //!
 //! RocksDB makes its files by itself, so this is done once, when a command ends.
 
-use std::fs::{self, File, Metadata};
-use std::io;
-use std::os::unix::fs::{MetadataExt as _, fchown};
+use conclave_system::owner::Owner;
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
@@ -44,40 +43,11 @@ impl KeepOwner {
     pub fn of(home: &Path) -> Self {
         Self { home: home.to_owned(), since: SystemTime::now() - TICK }
     }
-
-    /// Only new files count. An older one may be root's on purpose.
-    fn is_new(&self, found: &Metadata) -> bool {
-        found.uid() == 0
-            && found.created().or_else(|_| found.modified()).is_ok_and(|made| made >= self.since)
-    }
-
-    fn hand_over(&self, path: &Path, owner: &Metadata) -> io::Result<()> {
-        let mut found = fs::symlink_metadata(path)?;
-        if self.is_new(&found) && (found.is_file() || found.is_dir()) {
-            let file = File::open(path)?;
-            // The name may have been given to another file meanwhile, or may be a second name of a file elsewhere.
-            let is_same = |it: &Metadata| (it.dev(), it.ino()) == (found.dev(), found.ino());
-            if file.metadata().is_ok_and(|it| is_same(&it) && (it.is_dir() || it.nlink() == 1)) {
-                fchown(&file, Some(owner.uid()), Some(owner.gid()))?;
-                found = file.metadata()?;
-            }
-        }
-        if found.is_dir() && found.uid() == owner.uid() {
-            // A running replica removes files all the time.
-            fs::read_dir(path)?
-                .flatten()
-                .for_each(|entry| drop(self.hand_over(&entry.path(), owner)));
-        }
-        Ok(())
-    }
 }
 
 impl Drop for KeepOwner {
     fn drop(&mut self) {
-        let owner = fs::metadata(&self.home)
-            .ok()
-            .filter(|it| it.uid() != 0 && rustix::process::geteuid().is_root());
-        let Some(owner) = owner else { return };
+        let Some(owner) = Owner::of(&self.home, self.since) else { return };
         let places = match NodeConfig::load(&self.home) {
             Ok(NodeConfig { data, .. }) => vec![data.join("journal"), data.join("ledger"), data],
             Err(_) if self.home.join(client_config::FILE_NAME).exists() => Vec::new(),
@@ -93,16 +63,11 @@ impl Drop for KeepOwner {
             .flatten()
             .filter(|it| it.file_name().to_str().is_some_and(is_used))
         {
-            // The service names a file that it cannot use.
-            let _ = self.hand_over(&entry.path(), &owner);
+            owner.hand_over(&entry.path());
         }
         // Each may be a link to another disk, which then has to be the owner's.
-        for place in places
-            .iter()
-            .flat_map(fs::canonicalize)
-            .filter(|it| it.metadata().is_ok_and(|it| it.uid() == owner.uid()))
-        {
-            let _ = self.hand_over(&place, &owner);
+        for place in places.iter().flat_map(fs::canonicalize).filter(|it| owner.owns(it)) {
+            owner.hand_over(&place);
         }
     }
 }

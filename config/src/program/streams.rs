@@ -2,8 +2,6 @@
 
 use std::fs::File;
 use std::io::{self, Write};
-use std::os::fd::{AsFd as _, BorrowedFd};
-use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -66,13 +64,7 @@ pub fn takes_standard_output(path: &Path) -> bool {
 /// Notes that standard output carries a file. If standard error leads into the same file, as under `nohup` or after `2>&1`,
 /// [`remarks`] are dropped from now on.
 pub fn reserve_standard_output() {
-    let identity = |stream: BorrowedFd<'_>| {
-        let about = File::from(stream.try_clone_to_owned().ok()?).metadata().ok()?;
-        (!about.file_type().is_char_device()).then(|| (about.dev(), about.ino()))
-    };
-    let output = identity(io::stdout().as_fd());
-    WOULD_SPOIL
-        .store(output.is_some() && output == identity(io::stderr().as_fd()), Ordering::Relaxed);
+    WOULD_SPOIL.store(conclave_system::streams::output_and_errors_mix(), Ordering::Relaxed);
 }
 
 /// The stream for what a command says beside its result, unless it fails.
@@ -87,7 +79,7 @@ pub fn remarks() -> Box<dyn Write> {
 /// When the system refuses.
 pub fn open_input(path: &Path) -> io::Result<File> {
     if path.as_os_str() == "-" {
-        return io::stdin().as_fd().try_clone_to_owned().map(File::from);
+        return conclave_system::streams::input();
     }
     File::open(path)
 }

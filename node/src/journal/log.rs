@@ -41,7 +41,7 @@ use conclave_config::files::sync_parent;
 use std::borrow::Cow;
 use std::fs::{self, File};
 use std::io::{Error, ErrorKind, Result};
-use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -261,7 +261,7 @@ impl Log {
         Ok(Self {
             grown: file.metadata()?.len(),
             file: Arc::new(file),
-            direct: File::options().write(true).custom_flags(libc::O_DIRECT).open(path).ok(),
+            direct: conclave_system::files::open_direct(File::options().write(true), path),
             id,
             format,
             position: HEADER_BYTES,

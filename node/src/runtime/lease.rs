@@ -3,7 +3,7 @@
 //! The clock goes on while the machine is suspended, so that a lease can end meanwhile. The clock of a virtual machine
 //! that is paused from outside stands still: its lease may then seem to hold when another replica leads.
 
-use rustix::time::{ClockId, clock_gettime};
+use conclave_system::clock::since_boot;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -20,12 +20,6 @@ impl Clock {
     pub(crate) fn now_ms(self) -> u64 {
         u64::try_from((since_boot() - self.0).as_millis()).unwrap_or(u64::MAX)
     }
-}
-
-fn since_boot() -> Duration {
-    let time = clock_gettime(ClockId::Boottime);
-    let (seconds, nanoseconds) = (u64::try_from(time.tv_sec), u32::try_from(time.tv_nsec));
-    Duration::new(seconds.unwrap_or_default(), nanoseconds.unwrap_or_default())
 }
 
 /// The lease, as the engine last set it.

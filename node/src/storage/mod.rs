@@ -32,6 +32,13 @@
 //! the replica that wrote the ledger, so that a copy of another replica's ledger says nothing of this one's journal. In
 //! ledgers of earlier releases it is missing until their replica starts.
 
+#[cfg(target_os = "macos")]
+const _: () = assert!(
+    option_env!("CXXFLAGS_aarch64_apple_darwin").is_some()
+        && option_env!("CXXFLAGS_x86_64_apple_darwin").is_some(),
+    "on macOS, build conclave-node in a checkout: only its .cargo/config.toml makes RocksDB's syncs durable"
+);
+
 mod cause;
 mod disk;
 mod families;

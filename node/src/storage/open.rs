@@ -287,7 +287,8 @@ impl RocksStorage {
 #[must_use]
 pub fn holder(path: &Path) -> Option<String> {
     let lock = path.join("LOCK");
-    if is_own_lock(&lock) {
+    // This comes first, since closing the file would release a lock of this process.
+    if conclave_system::lock::is_own_posix_lock(&lock) {
         return Some(format!("process {}", std::process::id()));
     }
     let file = std::fs::File::open(&lock).ok()?;
@@ -295,26 +296,6 @@ pub fn holder(path: &Path) -> Option<String> {
     Some(match conflict.pid {
         Some(process) => format!("process {}", process.as_raw_pid()),
         None => "a process of another container".to_owned(),
-    })
-}
-
-/// Whether Linux lists a lock of this process on this file. It has to be asked first, since closing a file releases all
-/// locks that the process has on it.
-///
-/// The list names files by inode, and files of two disks may have the same one. So it does not prove the lock of
-/// another process.
-fn is_own_lock(lock: &Path) -> bool {
-    use std::os::unix::fs::MetadataExt;
-    let Ok(inode) = std::fs::metadata(lock).map(|file| file.ino().to_string()) else {
-        return false;
-    };
-    let own = std::process::id().to_string();
-    let locks = std::fs::read_to_string("/proc/locks").unwrap_or_default();
-    locks.lines().any(|line| {
-        // "1: POSIX  ADVISORY  WRITE 4242 08:01:123456 0 EOF"
-        let fields: Vec<&str> = line.split_whitespace().collect();
-        let [_, "POSIX", _, _, process, file, ..] = fields[..] else { return false };
-        process == own && file.rsplit(':').next() == Some(inode.as_str())
     })
 }
 

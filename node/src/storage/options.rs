@@ -175,21 +175,14 @@ fn setting(text: &str) -> Options {
 }
 
 /// Whether files there can be written past the page cache; a file system in memory, say, has nothing else.
-#[cfg(target_os = "linux")]
 fn passes_the_page_cache(directory: &Path) -> bool {
-    use std::os::unix::fs::OpenOptionsExt as _;
     let probe = directory.join("direct-io-probe");
     let mut how = std::fs::OpenOptions::new();
-    how.write(true).create(true).truncate(true).custom_flags(libc::O_DIRECT);
-    let opened = how.open(&probe).is_ok();
+    how.write(true).create(true).truncate(true);
+    let opened = conclave_system::files::open_direct(&mut how, &probe).is_some();
     // It is empty, and where it could not be made there is none.
     let _ = std::fs::remove_file(&probe);
     opened
-}
-
-#[cfg(not(target_os = "linux"))]
-fn passes_the_page_cache(_: &Path) -> bool {
-    false
 }
 
 /// How RocksDB treats a damaged write-ahead log.

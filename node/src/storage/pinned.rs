@@ -3,7 +3,7 @@
 //! RocksDB never changes a table or blob file, only appends to its manifest and logs, and deletes a file only after the
 //! manifest says so. So the files that were opened while the manifest did not change are what a killed replica would
 //! have left, and stay readable when the replica deletes them. A temporary directory presents them as an instance: it
-//! has copies of the manifest and the logs, and links into `/proc/self/fd` for the rest.
+//! has copies of the manifest and the logs, and links to the open descriptors of the rest.
 //!
 //! RocksDB's secondary instances do not keep blob files from vanishing. Its checkpoints need the replica's help, and
 //! would fill the replica's disk if their reader were killed. Open files are released however the process ends.
@@ -12,7 +12,6 @@ use super::place::CURRENT;
 use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};
 use std::io::{self, ErrorKind, Read as _};
-use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::Path;
 use tempfile::TempDir;
@@ -81,7 +80,7 @@ impl PinnedFiles {
             let (file, to) = (&self.files[name], self.path().join(name));
             match length {
                 Some(length) => drop(io::copy(&mut file.take(length), &mut File::create(to)?)?),
-                None => symlink(format!("/proc/self/fd/{}", file.as_raw_fd()), to)?,
+                None => symlink(conclave_system::files::path_of_open(file), to)?,
             }
         }
         fs::write(self.path().join(CURRENT), format!("{}\n", before.0))?;

@@ -5,9 +5,8 @@ use conclave_client::cli::output::Failure;
 use conclave_client::{Fence, TokenError};
 use conclave_config::{ExitCode, genesis};
 use conclave_consensus::execution::kv::call::Revision;
-use rustix::process::{Pid, Signal, kill_process};
+use conclave_system::process::{self, start_group, tell};
 use std::io::{self, BufRead as _, Read as _, Write as _};
-use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -16,8 +15,10 @@ use super::story::{Story, wrong};
 
 const LOCK: &str = "crane/7";
 
-/// The job that runs under the lock. For each line of its input it gives the crane an order, with its token file.
-const JOB: &str = r#"while read -r _; do echo "$$ $PPID $CONCLAVE_LOCK_RECEIPT"; done"#;
+/// The job that runs under the lock. For each line of its input it gives the crane an order, with its token file. Its
+/// watchdog is its parent, or on macOS its sibling.
+const JOB: &str = r#"watchdog=$(pgrep -P $PPID -f ^group-watchdog 2>/dev/null) || watchdog=$PPID
+while read -r _; do echo "$$ $watchdog $CONCLAVE_LOCK_RECEIPT"; done"#;
 
 /// On a busy machine a short lease may end before the job has begun. Each further attempt doubles it.
 const ATTEMPTS_MAX: u32 = 4;
@@ -30,9 +31,9 @@ struct Holder(Child);
 
 /// An order of the first holder.
 struct Order {
-    job: Pid,
+    job: u32,
     /// It would kill the job in time, unless it is paused too, as on a machine that stalls.
-    watchdog: Pid,
+    watchdog: u32,
     receipt: Vec<u8>,
 }
 
@@ -58,15 +59,15 @@ impl Story {
         let token = crane.admit(receipt).map_err(refused)?.revision;
         self.stage.say(&format!("{second} gets the lock, and the crane accepts token {token}"))?;
 
-        signal(order.job, Signal::CONT)?;
+        signal(order.job, process::Order::Resume)?;
         match crane.admit(&holder.order().await?.receipt) {
             Err(error @ TokenError::Stale { .. }) => {
                 self.stage.say(&format!("the first job wakes up and writes: {error}"))?;
             }
             other => return Err(wrong(format!("the late write was not fenced out: {other:?}"))),
         }
-        signal(order.watchdog, Signal::CONT)?;
-        signal(holder.pid(), Signal::CONT)?;
+        signal(order.watchdog, process::Order::Resume)?;
+        signal(holder.pid(), process::Order::Resume)?;
         holder.notices_loss().await?;
         self.stage.say("its `conclave lock` wakes up, finds the lease gone, and stops the job")?;
         lock.unlock().await?;
@@ -86,9 +87,9 @@ impl Story {
             let ttl_s = (if self.fast { 2 } else { 3 }) << attempt;
             let mut holder = self.start_holder(ttl_s)?;
             if let Ok(order) = holder.order().await {
-                signal(holder.pid(), Signal::STOP)?;
-                signal(order.watchdog, Signal::STOP)?;
-                signal(order.job, Signal::STOP)?;
+                signal(holder.pid(), process::Order::Pause)?;
+                signal(order.watchdog, process::Order::Pause)?;
+                signal(order.job, process::Order::Pause)?;
                 return Ok((holder, order, ttl_s));
             }
             said = holder.complaint().await?;
@@ -98,23 +99,23 @@ impl Story {
 
     fn start_holder(&self, ttl_s: u64) -> Result<Holder, Failure> {
         let program = self.client_binary();
-        let holder = Command::new(&program)
+        let mut command = Command::new(&program);
+        command
             .args(["lock", LOCK, "--ttl", &format!("{ttl_s}s"), "--home", &self.path("client0")])
             .args(["--", "sh", "-c", JOB])
             .env("TMPDIR", &self.directory)
-            // If we are killed, the system ends a paused process only if it has a process group of its own.
-            .process_group(0)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn();
+            .stderr(Stdio::piped());
+        // If we are killed, the system ends a paused process only if it has a process group of its own.
+        let holder = start_group(&mut command);
         holder.map(Holder).map_err(|error| Failure::file("run", &program, &error))
     }
 }
 
 impl Holder {
-    fn pid(&self) -> Pid {
-        Pid::from_child(&self.0)
+    fn pid(&self) -> u32 {
+        self.0.id()
     }
 
     /// Lets the job give an order.
@@ -132,7 +133,7 @@ impl Holder {
         .await?;
         (self.0.stdin, self.0.stdout) = (Some(input), Some(output));
         let mut words = line.trim_end().splitn(3, ' ');
-        let mut pid = || words.next()?.parse().ok().and_then(Pid::from_raw);
+        let mut pid = || words.next()?.parse().ok();
         let (job, watchdog) = pid().zip(pid()).ok_or_else(silent)?;
         let path = words.next().ok_or_else(silent)?;
         let receipt = std::fs::read(path);
@@ -169,8 +170,8 @@ impl Drop for Holder {
     }
 }
 
-fn signal(process: Pid, signal: Signal) -> Result<(), Failure> {
-    kill_process(process, signal).map_err(|error| wrong(format!("cannot send a signal: {error}")))
+fn signal(process: u32, order: process::Order) -> Result<(), Failure> {
+    tell(process, order).map_err(|error| wrong(format!("cannot send a signal: {error}")))
 }
 
 /// Waits for a pipe on another thread, so that the page and the load go on meanwhile.

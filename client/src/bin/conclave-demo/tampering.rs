@@ -3,6 +3,7 @@
 use conclave_client::cli::for_demo::{Cluster, find_program, run_node};
 use conclave_client::cli::output::Failure;
 use conclave_consensus::execution::kv::Transaction;
+use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
 
 use super::commands::{run, succeeded};
@@ -145,11 +146,10 @@ impl Flip {
 
     fn flip(&self) -> Result<(), Failure> {
         let flip = || -> std::io::Result<()> {
-            use std::os::unix::fs::FileExt as _;
-            let file = std::fs::OpenOptions::new().read(true).write(true).open(&self.path)?;
-            let mut byte = [0];
-            file.read_exact_at(&mut byte, self.offset as u64)?;
-            file.write_all_at(&[byte[0] ^ 1], self.offset as u64)
+            let mut file = std::fs::OpenOptions::new().read(true).write(true).open(&self.path)?;
+            let (place, mut byte) = (SeekFrom::Start(self.offset as u64), [0]);
+            file.seek(place).and_then(|_| file.read_exact(&mut byte))?;
+            file.seek(place).and_then(|_| file.write_all(&[byte[0] ^ 1]))
         };
         flip().map_err(|error| Failure::file("change", &self.path, &error))
     }

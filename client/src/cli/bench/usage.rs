@@ -1,4 +1,4 @@
-//! The resources that the replicas and this client have used, from the replicas' status and from `/proc`.
+//! The resources that the replicas and this client have used, from the replicas' status and from the system.
 
 use conclave_client_lib::client::Client;
 use conclave_client_lib::for_cli::Signing;
@@ -100,15 +100,9 @@ fn reached_by(mut views: Vec<u64>, replicas: usize) -> Option<u64> {
     views.get(views.len().checked_sub(replicas)?).copied()
 }
 
-/// CPU time of this process as the system's scheduler counts it; `None` if `/proc` does not have
-/// it.
+/// CPU time of this process.
 pub(super) fn own_cpu_ns() -> Option<u64> {
-    let mut sum = 0;
-    for task in std::fs::read_dir("/proc/self/task").ok()? {
-        let text = std::fs::read_to_string(task.ok()?.path().join("schedstat")).ok()?;
-        sum += text.split_whitespace().next()?.parse::<u64>().ok()?;
-    }
-    Some(sum)
+    conclave_system::usage::cpu_time()?.as_nanos().try_into().ok()
 }
 
 #[cfg(test)]

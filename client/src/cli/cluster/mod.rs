@@ -119,7 +119,8 @@ impl Cluster {
     /// Makes the homes, and the clients, which wait until replicas run.
     pub fn make(binary: &Path, directory: &Path, shape: &Shape<'_>) -> Result<Self, Failure> {
         let (network, out) = (Network::take(), directory.join("cluster"));
-        let homes = shape.make_homes(binary, &[network.host(0)], &out, &[])?;
+        let ports = ["--base-port", &network.base_port().to_string()];
+        let homes = shape.make_homes(binary, &[network.host(0)], &out, &ports)?;
         let nodes = homes.into_iter().map(|home| Node::new(binary, home)).collect();
         let mut cluster = Self {
             nodes,

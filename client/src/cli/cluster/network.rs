@@ -2,7 +2,8 @@
 //!
 //! All of 127.0.0.0/8 is this machine, so each cluster takes a network 127.x.y.0/24 of its own and may then use the
 //! ports that users see. A network is taken while a socket is bound to its host 254, which the kernel gives to one
-//! process only, whatever it is and however it ends.
+//! process only, whatever it is and however it ends. macOS has only 127.0.0.1, so there a cluster takes a range of its ports in
+//! the same way.
 
 use std::io;
 use std::net::{Ipv4Addr, TcpListener};
@@ -14,6 +15,13 @@ const MARK_PORT: u16 = 27099;
 /// Networks 127.1.0.0/24 to 127.250.255.0/24; the others are left to programs that need fixed addresses.
 const NETWORKS: u32 = 250 * 256;
 
+/// The first port of a cluster that has a network of its own.
+const BASE_PORT: u16 = 27100;
+
+/// The ranges of ports on 127.0.0.1, which end below those that the system hands out. The first port of each marks it as taken.
+const RANGES: std::ops::Range<u16> = 20_000..27_000;
+const RANGE_PORTS: usize = 500;
+
 /// The most networks that are tried.
 const ATTEMPTS: usize = 1000;
 
@@ -22,6 +30,7 @@ const ATTEMPTS: usize = 1000;
 pub struct Network {
     x: u8,
     y: u8,
+    base_port: u16,
     _mark: Option<TcpListener>,
 }
 
@@ -37,7 +46,18 @@ impl Network {
             let [.., x, y] = number.to_be_bytes();
             Self::take_at(1 + x, y).ok()
         };
-        (0..ATTEMPTS).find_map(take_next).unwrap_or(Self { x: 0, y: 0, _mark: None })
+        (0..ATTEMPTS).find_map(take_next).unwrap_or_else(Self::take_ports)
+    }
+
+    fn take_ports() -> Self {
+        let take = |port| Some((port + 10, TcpListener::bind((Ipv4Addr::LOCALHOST, port)).ok()?));
+        let (base_port, mark) = RANGES.step_by(RANGE_PORTS).find_map(take).unzip();
+        Self { x: 0, y: 0, base_port: base_port.unwrap_or(BASE_PORT), _mark: mark }
+    }
+
+    /// The first of the ports that are the cluster's own.
+    pub(super) fn base_port(&self) -> u16 {
+        self.base_port
     }
 
     /// Takes the network 127.x.y.0/24.
@@ -46,7 +66,7 @@ impl Network {
     /// If it is taken.
     pub fn take_at(x: u8, y: u8) -> io::Result<Self> {
         let mark = TcpListener::bind((Ipv4Addr::new(127, x, y, 254), MARK_PORT))?;
-        Ok(Self { x, y, _mark: Some(mark) })
+        Ok(Self { x, y, base_port: BASE_PORT, _mark: Some(mark) })
     }
 
     /// Host `1 + index` of this network.
@@ -70,5 +90,11 @@ mod tests {
         let (one, two) = (Network::take(), Network::take());
         assert_ne!((one.x, one.y), (two.x, two.y));
         assert_ne!(one.host(0), two.host(0));
+    }
+
+    #[test]
+    fn two_clusters_on_the_only_loopback_address_never_share_a_port() {
+        let (one, two) = (Network::take_ports(), Network::take_ports());
+        assert!(one.base_port().abs_diff(two.base_port()) >= 500);
     }
 }

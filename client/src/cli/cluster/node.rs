@@ -11,8 +11,18 @@ use crate::cli::output::Failure;
 /// The longest wait for a replica to stop. It flushes its ledger, which takes far less.
 const STOP_TIME: Duration = Duration::from_secs(20);
 
+/// Refuses a command that runs `conclave-node` on a system without that program.
+pub(in crate::cli) fn require_replicas() -> Result<(), Failure> {
+    if conclave_system::process::HAS_REPLICAS {
+        return Ok(());
+    }
+    let message = "this needs conclave-node, which does not run on Windows; use the Linux programs under WSL 2";
+    Err(Failure::new(ExitCode::Usage, message))
+}
+
 /// `conclave-node`, which lies beside this program.
 pub(in crate::cli) fn node_binary() -> Result<PathBuf, Failure> {
+    require_replicas()?;
     let path = own_binary()?.with_file_name("conclave-node");
     if path.is_file() {
         return Ok(path);

@@ -16,7 +16,7 @@ mod streams;
 pub(crate) mod typed;
 
 pub(crate) use streams::{
-    print_aside, read_file, read_stdin, text_of, while_read, write_out, write_out_with_mode,
+    print_aside, read_file, read_stdin, text_of, while_read, write_out, write_value,
 };
 
 use clap::Args;
@@ -269,15 +269,13 @@ pub(super) fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
 
 /// Waits for the next SIGINT or SIGTERM.
 pub(super) async fn interrupted() -> Result<(), Failure> {
-    use tokio::signal::unix::{SignalKind, signal};
-    let mut terminated = signal(SignalKind::terminate()).map_err(|error| {
-        Failure::new(ExitCode::Io, format!("cannot watch for signals: {error}"))
-    })?;
-    tokio::select! {
-        _ = tokio::signal::ctrl_c() => {}
-        _ = terminated.recv() => {}
-    }
+    conclave_system::signals::Interrupts::catch().map_err(uncaught)?.next().await;
     Ok(())
+}
+
+/// The failure of a command that cannot catch a signal.
+pub(super) fn uncaught(error: std::io::Error) -> Failure {
+    Failure::new(ExitCode::Io, format!("cannot watch for signals: {error}"))
 }
 
 /// Runs work that may block for long, such as opening a named pipe, on a thread of its own. On the thread of the

@@ -220,7 +220,7 @@ impl Opened {
 
     fn write(&mut self, receipt: &[u8]) -> std::io::Result<()> {
         // An older receipt in the file may be longer than the new one. Devices and pipes cannot be truncated.
-        if self.file.metadata()?.is_file() {
+        if conclave_system::files::is_regular(&self.file) {
             self.file.set_len(0)?;
         }
         self.file.write_all(receipt)

@@ -1,13 +1,10 @@
 //! A command's input and output. All of it may block for long, and must not keep interrupts from being noticed.
 
+use conclave_client_lib::sealing::Protection;
 use conclave_config::ExitCode;
 use conclave_config::program::streams::Destination;
 use std::io::{Read as _, Write as _};
-use std::os::fd::AsFd as _;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
-use tokio::io::Interest;
-use tokio::net::unix::pipe;
 
 use super::run_blocking;
 use crate::cli::output::{Failure, print_page};
@@ -23,18 +20,21 @@ pub(crate) async fn print_aside(text: Vec<u8>) -> Result<bool, Failure> {
 
 /// Writes the file that `--out` names. Returns whether standard output is still free for a result.
 pub(crate) async fn write_out(path: &Path, bytes: Vec<u8>) -> Result<bool, Failure> {
-    write_out_with_mode(path, bytes, 0o666).await
+    write_value(path, bytes, Protection::Plain).await
 }
 
-/// As [`write_out`], with the permissions that a new file may have.
-pub(crate) async fn write_out_with_mode(
+/// As [`write_out`]. The new file of a value that was sealed is private to its user.
+pub(crate) async fn write_value(
     path: &Path,
     bytes: Vec<u8>,
-    mode: u32,
+    protection: Protection,
 ) -> Result<bool, Failure> {
-    let (path, mut options) = (path.to_owned(), std::fs::File::options());
-    options.write(true).create(true).truncate(true).mode(mode);
-    run_blocking(move || match Destination::open(&path, |it| options.open(it)?.write_all(&bytes)) {
+    let path = path.to_owned();
+    let create = move |path: &Path| match protection == Protection::Plain {
+        true => std::fs::File::create(path),
+        false => conclave_system::private::create(path),
+    };
+    run_blocking(move || match Destination::open(&path, |it| create(it)?.write_all(&bytes)) {
         Ok(Destination::Stdout) => print_page(&bytes).map(|_| false),
         Ok(Destination::File(())) => Ok(true),
         Err(error) => Err(Failure::file("write", &path, &error)),
@@ -44,18 +44,10 @@ pub(crate) async fn write_out_with_mode(
 
 /// Awaits the next thing to print; `None` as soon as the reader closes the pipe. A pipeline with `head` would otherwise wait for it.
 pub(crate) async fn while_read<T>(next: impl Future<Output = T>) -> Option<T> {
-    let closed = async {
-        // A file cannot be watched, and has no reader that could leave. The checked constructor would make writes non-blocking.
-        let stdout = pipe::Sender::from_owned_fd_unchecked(
-            std::io::stdout().as_fd().try_clone_to_owned().ok()?,
-        )
-        .ok()?;
-        stdout.ready(Interest::ERROR).await.ok().map(drop)
-    };
     tokio::select! {
         biased;
         next = next => Some(next),
-        Some(()) = closed => None,
+        () = conclave_system::streams::output_closed() => None,
     }
 }
 

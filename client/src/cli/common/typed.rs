@@ -4,7 +4,6 @@ use clap::Args;
 use conclave_client_lib::text::{from_base64, looks_like_option, unescape};
 use conclave_config::ExitCode;
 use std::ffi::{OsStr, OsString};
-use std::os::unix::ffi::OsStrExt as _;
 
 use super::Common;
 use crate::cli::output::Failure;
@@ -34,7 +33,7 @@ impl Typed {
     /// The bytes of a value. A value that looks like an option is refused, because it is probably a mistyped option,
     /// and whatever is written to a ledger stays in its history.
     pub(crate) fn value(&self, typed: &OsStr, common: &Common) -> Result<Vec<u8>, Failure> {
-        if !common.separated && looks_like_option(typed.as_bytes()) {
+        if !common.separated && looks_like_option(typed.as_encoded_bytes()) {
             let typed = typed.to_string_lossy();
             let message =
                 format!("there is no option '{typed}' here; if it is the value, put -- before KEY");
@@ -45,7 +44,7 @@ impl Typed {
 
     fn bytes(&self, typed: &OsStr) -> Result<Vec<u8>, Failure> {
         if !self.escapes {
-            return Ok(typed.as_bytes().to_vec());
+            return Ok(typed.as_encoded_bytes().to_vec());
         }
         let text = typed.to_str().ok_or("--escapes takes UTF-8 text".to_owned());
         text.and_then(unescape).map_err(|reason| Failure::new(ExitCode::Usage, reason))
@@ -89,7 +88,7 @@ mod tests {
         let base64 = Typed { key_base64: true, ..TEXT };
         assert_eq!(base64.key(OsStr::new("/wA=")).unwrap(), [0xff, 0]);
         assert_eq!(base64.key(text).unwrap_err().code, ExitCode::Usage);
-        assert_eq!(TEXT.key(OsStr::from_bytes(&[0xff])).unwrap(), [0xff]);
+        assert_eq!(TEXT.key(&conclave_system::process::argument(&[0xff])).unwrap(), [0xff]);
     }
 
     #[test]

@@ -14,7 +14,8 @@ use std::io::{self, Seek as _, Write as _};
 use std::process::Command;
 use std::sync::Arc;
 
-use super::job::{Interrupts, Job, Options};
+use super::interrupts::Interrupts;
+use super::job::{Job, Options};
 use crate::cli::common::sealed_values::{self, visible};
 use crate::cli::common::typed::Typed;
 use crate::cli::common::{Common, closing, print_aside, runtime, while_read};
@@ -58,6 +59,7 @@ pub(crate) struct Watch {
 
 impl Watch {
     pub(crate) fn run(self, common: &Common) -> Result<ExitCode, Failure> {
+        Job::check(&self.command)?;
         let options = WatchOptions {
             range: self.range()?,
             start: Some(Revision(self.rev)),
@@ -247,7 +249,7 @@ async fn run_for(
     };
     let input = input().map_err(|error| Failure::file("run", program.as_ref(), &error))?;
     // The command may ask for a password on the terminal, whatever its standard input is.
-    let uses_terminal = std::fs::File::open("/dev/tty").is_ok();
+    let uses_terminal = conclave_system::streams::has_terminal();
     let mut job = Job::start(child, Options { input, uses_terminal, deadline: None })?;
     let status = job.wait(interrupts, std::future::pending).await?;
     job.finish();

@@ -3,9 +3,9 @@
 use conclave_config::files::{directory_of, sync_parent};
 use conclave_config::program::streams::{is_standard_output, takes_standard_output};
 use conclave_records::Layout;
-use std::fs::{File, Permissions};
+use conclave_system::private::create_replacement;
+use std::fs::File;
 use std::io;
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use super::source::{Decryption, Source};
@@ -74,12 +74,9 @@ fn regular_file(path: &Path) -> io::Result<Option<PathBuf>> {
 /// Writes a file whole or not at all. It is never open to more users than the one that it replaces.
 async fn replace(path: &Path, spool: Spool, is_secret: bool) -> Result<(), Failure> {
     let failed = |error| Failure::file("write", path, &error);
-    let mode = path.metadata().map_or(0o666, |it| it.permissions().mode())
-        & if is_secret { 0o600 } else { 0o666 };
     let partial = tempfile::Builder::new()
         .suffix(".partial")
-        .permissions(Permissions::from_mode(mode))
-        .tempfile_in(directory_of(path));
+        .make_in(directory_of(path), |name| create_replacement(name, path, is_secret));
     // The name stays with this task, which removes it when it is interrupted.
     let (mut file, name) = partial.map_err(failed)?.into_parts();
     let written =

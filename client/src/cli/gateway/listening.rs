@@ -4,15 +4,15 @@ use clap::Args;
 use conclave_config::ExitCode;
 use conclave_crypto::bare_lines;
 use conclave_etcd::{ListenError, Revocations, Server, Tls, TlsError};
+use conclave_system::files::Stamp;
+use conclave_system::signals::Hangups;
 use std::convert::Infallible;
 use std::fmt::Display;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use crate::cli::common::read_file;
+use crate::cli::common::{read_file, uncaught};
 use crate::cli::output::{Failure, note, warn};
 
 const DEFAULT_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 2379);
@@ -56,13 +56,13 @@ pub(super) struct Bound {
 /// The certificates in use, and the two occasions to read them again.
 pub(super) struct Renewal {
     tls: Option<Tls>,
-    hangups: Signal,
+    hangups: Hangups,
     /// The files as they were before they were read.
     stamps: Stamps,
 }
 
-/// The inode and the time of the last change of each certificate's file.
-type Stamps = Vec<Option<(u64, i64, i64)>>;
+/// The stamp of each certificate's file.
+type Stamps = Vec<Option<Stamp>>;
 
 impl Listening {
     pub(super) async fn bind(&self) -> Result<Bound, Failure> {
@@ -92,9 +92,7 @@ impl Listening {
                 .await
                 .map_err(|error| cannot_listen(&address, error))?;
         }
-        let hangups = signal(SignalKind::hangup()).map_err(|error| {
-            Failure::new(ExitCode::Io, format!("cannot watch for signals: {error}"))
-        })?;
+        let hangups = Hangups::catch().map_err(uncaught)?;
         Ok(Bound { server, metrics, renewal: Renewal { tls, hangups, stamps } })
     }
 
@@ -102,7 +100,7 @@ impl Listening {
     pub(super) async fn renew(&self, renewal: Renewal) -> Infallible {
         let Renewal { tls, mut hangups, mut stamps } = renewal;
         loop {
-            let is_asked = tokio::time::timeout(RENEWAL_PAUSE, hangups.recv()).await.is_ok();
+            let is_asked = tokio::time::timeout(RENEWAL_PAUSE, hangups.next()).await.is_ok();
             let before = std::mem::replace(&mut stamps, self.stamps());
             if !is_asked && before == stamps {
                 continue;
@@ -129,7 +127,7 @@ impl Listening {
             .into_iter()
             .flatten();
         let files = paths.map(|path| path.metadata().ok().filter(|file| file.is_file()));
-        files.map(|file| file.map(|it| (it.ino(), it.ctime(), it.ctime_nsec()))).collect()
+        files.map(|file| file.as_ref().map(Stamp::of)).collect()
     }
 
     async fn tls(&self) -> Result<Option<Tls>, Failure> {

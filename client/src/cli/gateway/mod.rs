@@ -10,7 +10,6 @@ use clap::Args;
 use conclave_config::ExitCode;
 use conclave_config::program::memory;
 use conclave_etcd::{Identity, Options};
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::io;
 use std::pin::pin;
 use std::time::Duration;
@@ -156,10 +155,9 @@ pub(super) fn parse_origin(text: &str) -> Result<String, &'static str> {
 
 /// Raises the limit of open files as far as this process may, and returns it. The usual 1,024 are too few for the connections.
 fn raise_open_files_max() -> Option<u64> {
-    let maximum = getrlimit(Resource::Nofile).maximum;
     // The gateway works within any limit.
-    let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
-    getrlimit(Resource::Nofile).current
+    let _ = conclave_system::process::raise_open_files_max();
+    conclave_system::process::open_files_max()
 }
 
 /// etcd's ids have 64 bits.

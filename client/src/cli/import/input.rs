@@ -3,6 +3,7 @@
 
 use conclave_client_lib::sealing::Seals;
 use conclave_config::ExitCode;
+use conclave_config::program::streams::open_input;
 use conclave_consensus::clients::sealing::Withheld;
 use conclave_consensus::common::membership::Limits;
 use conclave_records::exported::{has_placeholder, is_export, was_decrypted};
@@ -10,10 +11,10 @@ use conclave_records::{
     KeySource, Layout, Options, ParsedRecord, Record, RecordError, Records, Repeats, Syntax,
     open_with,
 };
+use conclave_system::files::is_regular;
 use encoding_rs::Encoding;
 use std::fs::File;
 use std::io::{self, Seek as _, SeekFrom, Write as _};
-use std::os::fd::AsFd as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -76,16 +77,11 @@ impl Input {
     /// Opens a file; `-` is standard input.
     pub(super) fn open(path: &Path) -> Result<Self, Failure> {
         let failed = |error: io::Error| Failure::file("read", path, &error);
-        let mut file = if path == Path::new("-") {
-            File::from(io::stdin().as_fd().try_clone_to_owned().map_err(failed)?)
-        } else {
-            File::open(path).map_err(failed)?
-        };
-        let kind = file.metadata().map_err(failed)?.file_type();
-        if kind.is_dir() {
+        let mut file = open_input(path).map_err(failed)?;
+        if file.metadata().is_ok_and(|it| it.is_dir()) {
             return Err(failed(io::ErrorKind::IsADirectory.into()));
         }
-        let start = if kind.is_file() { file.stream_position().ok() } else { None };
+        let start = if is_regular(&file) { file.stream_position().ok() } else { None };
         Ok(Self { file, start, path: path.to_path_buf() })
     }
 

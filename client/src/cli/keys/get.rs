@@ -29,8 +29,7 @@ use crate::cli::common::observer::connect_to_observer;
 use crate::cli::common::receipt_file::{ReceiptFile, ReceiptTo};
 use crate::cli::common::typed::Typed;
 use crate::cli::common::{
-    Common, ENTRY_HEADER, closing, entry_row, found_json, print_aside, require_proofs,
-    write_out_with_mode,
+    Common, ENTRY_HEADER, closing, entry_row, found_json, print_aside, require_proofs, write_value,
 };
 use crate::cli::output::{Failure, Format, Table, json_line, warn};
 use crate::cli::past::{PastOptions, When};
@@ -330,8 +329,7 @@ impl Get {
         receipt.write_text(origin.receipt.take()).await?;
         if let Some(path) = &self.out {
             for found in keys {
-                let mode = if found.protection == Protection::Plain { 0o666 } else { 0o600 };
-                write_out_with_mode(path, found.entry.value, mode).await?;
+                write_value(path, found.entry.value, found.protection).await?;
             }
             return Ok(count);
         }

@@ -18,7 +18,6 @@ mod tls;
 use clap::Args;
 use conclave_config::ExitCode;
 use std::ffi::OsString;
-use std::os::unix::ffi::OsStrExt as _;
 use std::time::Duration;
 
 use crate::cli::common::observer::connect_or_observe;
@@ -89,14 +88,14 @@ impl Mirror {
         let name = self
             .table
             .clone()
-            .map_or_else(|| Name::of_prefix(self.prefix.as_bytes()), Ok)
+            .map_or_else(|| Name::of_prefix(self.prefix.as_encoded_bytes()), Ok)
             .and_then(|name| if self.history { name.of_history() } else { Ok(name) })
             .map_err(Failure::invalid)?;
         let no_follow = self.no_follow;
         let mirror = async {
             let source = Source::new(
                 &connect_or_observe(common, self.observer).await?,
-                self.prefix.as_bytes().to_vec(),
+                self.prefix.as_encoded_bytes().to_vec(),
                 self.decryption.clone(),
             );
             closing(&source.client, self.persist(&source, &settings, &name))

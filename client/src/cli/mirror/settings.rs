@@ -1,10 +1,12 @@
 //! Finds the settings of a connection where `psql` does: in the URL or the keywords, then in the service file, then in the
 //! environment, then in the user's other files. The driver knows only the first, and not all of libpq's settings.
 
+use conclave_system::places::libpq;
+use conclave_system::private::Access;
+use conclave_system::shell::make_private;
 use percent_encoding::percent_decode_str;
 use std::collections::BTreeMap;
 use std::fs;
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use crate::cli::output::warn;
@@ -74,15 +76,6 @@ const SETTINGS: [(&str, &str, Use); 42] = [
     ("user", "PGUSER", Use::Driver),
 ];
 
-/// The settings that name files, with their usual places in the user's home directory.
-const FILES: [(&str, &str); 5] = [
-    ("passfile", ".pgpass"),
-    ("sslcert", ".postgresql/postgresql.crt"),
-    ("sslcrl", ".postgresql/root.crl"),
-    ("sslkey", ".postgresql/postgresql.key"),
-    ("sslrootcert", ".postgresql/root.crt"),
-];
-
 /// With these, a server that has vanished is noticed within half a minute.
 const DEFAULTS: [(&str, &str); 5] = [
     ("application_name", "conclave mirror"),
@@ -92,8 +85,7 @@ const DEFAULTS: [(&str, &str); 5] = [
     ("tcp_user_timeout", "30000"),
 ];
 
-/// Where Linux distributions put the server's socket, and the service file of all users.
-const SOCKETS: &str = "/var/run/postgresql";
+/// Where Linux distributions put the service file of all users.
 const SYSTEM_DIRECTORIES: [&str; 2] = ["/etc/postgresql-common", "/etc/sysconfig/pgsql"];
 
 /// The settings by their names in libpq. They include the password, so no message quotes them.
@@ -121,9 +113,9 @@ impl Settings {
         }
         settings.translate();
         settings.check()?;
-        settings.supply("user", variable("USER"));
-        for (key, file) in FILES {
-            let path = variable("HOME").map(|home| format!("{home}/{file}"));
+        settings.supply("user", variable(libpq::USER_VARIABLE));
+        for (key, file) in libpq::FILES {
+            let path = users_file(file, &variable);
             settings.supply(key, path.filter(|it| Path::new(it).exists()));
         }
         for (key, value) in DEFAULTS {
@@ -160,7 +152,7 @@ impl Settings {
                 server.0.remove(*key);
                 server.supply(key, list.get(index).or(list.first()).map(|it| it.trim().to_owned()));
             }
-            server.supply("host", Some(server.get("hostaddr").unwrap_or(SOCKETS).to_owned()));
+            server.supply("host", Some(server.get("hostaddr").unwrap_or(libpq::HOST).to_owned()));
             server.supply("port", Some("5432".to_owned()));
             if server.get("password").is_none() {
                 server.supply("password", server.stored_password());
@@ -177,7 +169,7 @@ impl Settings {
 
     /// The host and port of one server.
     pub(super) fn place(&self) -> String {
-        let host = self.get("host").or(self.get("hostaddr")).unwrap_or(SOCKETS);
+        let host = self.get("host").or(self.get("hostaddr")).unwrap_or(libpq::HOST);
         format!("{host}, port {}", self.get("port").unwrap_or("5432"))
     }
 
@@ -279,15 +271,16 @@ impl Settings {
     /// The password of the first line `HOST:PORT:DATABASE:USER:PASSWORD` that fits this one server.
     fn stored_password(&self) -> Option<String> {
         let path = self.get("passfile")?;
-        if fs::metadata(path).ok()?.permissions().mode() & 0o077 != 0 {
+        if !Access::of(&fs::File::open(path).ok()?).ok()?.is_private() {
             warn(&format!(
-                "{path} is ignored, because other users have access to it; give it the mode 600"
+                "{path} is ignored, because other users have access to it; run: {}",
+                make_private(path.as_ref())
             ));
             return None;
         }
         let wanted =
             ["host", "port", "dbname", "user"].map(|key| self.get(key).unwrap_or_default());
-        let wanted = wanted.map(|it| if it == SOCKETS { "localhost" } else { it });
+        let wanted = wanted.map(|it| if it == libpq::HOST { "localhost" } else { it });
         let fits = |fields: &Vec<String>| {
             fields.iter().zip(wanted).all(|(field, it)| field == "*" || field == it)
         };
@@ -307,12 +300,17 @@ fn is_keyword(text: &str) -> bool {
     text.bytes().all(|it| it.is_ascii_lowercase() || it == b'_')
 }
 
+/// The path of one of the user's files of libpq.
+fn users_file(name: &str, variable: &impl Fn(&str) -> Option<String>) -> Option<String> {
+    variable(libpq::HOME_VARIABLE).map(|home| format!("{home}/{name}"))
+}
+
 /// The settings of a service, from the user's file or else the system's.
 fn service(
     name: &str,
     variable: &impl Fn(&str) -> Option<String>,
 ) -> Result<Vec<(String, String)>, String> {
-    let own = variable("PGSERVICEFILE").or_else(|| Some(variable("HOME")? + "/.pg_service.conf"));
+    let own = variable("PGSERVICEFILE").or_else(|| users_file(libpq::SERVICE_FILE, variable));
     let directories = variable("PGSYSCONFDIR")
         .map_or(SYSTEM_DIRECTORIES.map(str::to_owned).into(), |it| vec![it]);
     let paths = Vec::from_iter(

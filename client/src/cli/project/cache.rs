@@ -36,10 +36,7 @@ impl Cache {
     }
 
     fn kept() -> Option<Self> {
-        let absolute = |name| env::var_os(name).map(PathBuf::from).filter(|it| it.is_absolute());
-        let root = absolute("XDG_CACHE_HOME")
-            .or_else(|| Some(absolute("HOME")?.join(".cache")))?
-            .join("conclave");
+        let root = conclave_system::places::caches()?.join("conclave");
         fs::create_dir_all(&root).ok()?;
         let lock = File::create(root.join("modules.lock")).ok()?;
         lock.lock().ok()?;

@@ -48,7 +48,7 @@ pub(super) fn write_wrapper(directory: &Path, host: &str) -> Result<PathBuf, Fai
     let write = || {
         fs::create_dir_all(directory)?;
         fs::write(&path, script)?;
-        fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o755))
+        conclave_system::files::make_executable(&path)
     };
     write().map_err(|error| Failure::file("write", &path, &error))?;
     Ok(path)

@@ -10,7 +10,6 @@ use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::execution::kv::call::Revision;
 use serde_json::{Map, Value, json};
 use std::ffi::OsString;
-use std::os::unix::ffi::OsStrExt as _;
 use std::path::PathBuf;
 
 use super::receipt_reading::{not_proven, read_text};
@@ -73,7 +72,7 @@ impl TokenCommand {
 
 impl Verify {
     fn token(&self, genesis: Genesis) -> Result<VerifiedToken, Failure> {
-        let fence = Fence::new(genesis, self.lock.as_bytes(), Revision(self.at_least));
+        let fence = Fence::new(genesis, self.lock.as_encoded_bytes(), Revision(self.at_least));
         let mut fence = if self.strict { fence.strict() } else { fence };
         for path in &self.pin {
             fence.pin(read_text(path)?.as_bytes()).map_err(|error| not_proven(path, error))?;

@@ -22,7 +22,7 @@ use crate::protocol::Protocol;
 use conclave_consensus::common::membership::{Genesis, Member};
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_crypto::SecretKey;
-use std::fs;
+use conclave_system::lock::DirectoryLock;
 use std::path::{Path, PathBuf};
 
 pub(crate) const GENESIS: &str = "genesis.toml";
@@ -196,19 +196,16 @@ impl Source {
         if path.symlink_metadata().is_ok() || home.join(KEY).exists() {
             return Ok(());
         }
-        std::os::unix::fs::symlink(target, &path)
+        conclave_system::files::link(&target, &path)
             .map_err(|source| ConfigError::Write { path, source })
     }
 }
 
 /// Waits until no other process is making this home.
-fn lock(home: &Path) -> Result<fs::File, ConfigError> {
+fn lock(home: &Path) -> Result<DirectoryLock, ConfigError> {
     create_directory(home)?;
-    let directory = fs::File::open(home)
-        .map_err(|source| ConfigError::Read { path: home.to_path_buf(), source })?;
-    // Some network file systems lock no directories, and there nothing is lost but this protection.
-    let _ = directory.lock();
-    Ok(directory)
+    DirectoryLock::take(home)
+        .map_err(|source| ConfigError::Read { path: home.to_path_buf(), source })
 }
 
 /// Refuses data without a `node.toml`, which could be that of any replica, and a key, which marks another kind of home.

@@ -10,13 +10,17 @@
 //!
 //! A [`Job`] finds these [`processes`], signals them and waits for them. The [`watchdog`] kills them if `conclave`
 //! cannot, because it is dead or paused. Both are subreapers, so either one ends the job if the other is killed.
+//!
+//! Only Linux has subreapers and `/proc`. Elsewhere a job is its command's process group, and has a [`group_watchdog`].
 
 mod backstop;
+mod group_watchdog;
 mod processes;
-mod signals;
 pub(crate) mod watchdog;
 
+use conclave_system::signals::Interrupt;
 use rustix::process::{Pid, Signal, WaitOptions, waitpid};
+use std::ffi::OsString;
 use std::io;
 use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::path::PathBuf;
@@ -24,10 +28,12 @@ use std::process::{Command, ExitStatus, Stdio};
 use std::time::Duration;
 use tokio::signal::unix::{self, SignalKind};
 
+use super::interrupts::Interrupts;
+use crate::cli::common::uncaught;
 use crate::cli::output::{Failure, note};
 use backstop::Backstop;
+use group_watchdog::GroupWatchdog;
 use processes::Tree;
-pub(super) use signals::Interrupts;
 use watchdog::Watchdog;
 
 /// The time between SIGTERM and SIGKILL. Replicas end a lease at least half a second after its holder has to give it
@@ -43,6 +49,7 @@ pub(super) struct Job {
     /// The watchdog's process, or the command's if there is no watchdog.
     child: Pid,
     watchdog: Option<Watchdog>,
+    group_watchdog: Option<GroupWatchdog>,
     backstop: Option<Backstop>,
     tree: Tree,
     /// Tells when any child of this process ends.
@@ -61,20 +68,29 @@ pub(super) struct Options {
 }
 
 impl Job {
+    /// Refuses a command that this system cannot supervise, which only Windows does.
+    pub(super) fn check(_command: &[OsString]) -> Result<(), Failure> {
+        Ok(())
+    }
+
     /// Starts the program of `command`, with its arguments and environment.
     pub(super) fn start(command: Command, options: Options) -> Result<Self, Failure> {
-        let exits = signals::listen(SignalKind::child())?;
+        let exits = unix::signal(SignalKind::child()).map_err(uncaught)?;
         let program = PathBuf::from(command.get_program());
         // A process that starts before the watchdog is not part of the job.
         let backstop = Backstop::start();
-        let (child, watchdog) =
-            spawn(command, options).map_err(|error| Failure::file("run", &program, &error))?;
+        let group_watchdog = if Watchdog::is_available() { None } else { Watchdog::substitute() };
+        let deadline = options.deadline.map(|deadline| deadline + GRACE);
+        let (child, watchdog) = spawn(command, Options { deadline, ..options })
+            .map_err(|error| Failure::file("run", &program, &error))?;
+        group_watchdog.iter().for_each(|it| it.aim(child, deadline));
         let tree = if watchdog.is_some() { Tree::after(child) } else { Tree::Of(child) };
         let backstop = backstop.and_then(|it| it.aim(tree.running().first()?.id()));
         Ok(Self {
             program,
             child,
             watchdog,
+            group_watchdog,
             backstop,
             tree,
             exits,
@@ -97,16 +113,16 @@ impl Job {
             tokio::select! {
                 // A terminal interrupts the command too, whose end must not be taken for an ordinary one.
                 biased;
-                signal = interrupts.next() => self.forward(signal),
+                interrupt = interrupts.next() => self.forward(signal_of(interrupt)),
                 deadline = next_deadline() => self.set_deadline(deadline),
                 status = self.command_status(), if ended.is_none() => {
                     let status = status.map_err(|error| Failure::file("finish", &self.program, &error))?;
                     // Another process may get the command's id now.
-                    self.backstop = None;
+                    (self.backstop, self.group_watchdog) = (None, None);
                     if interrupts.last().is_none() && status.signal().is_none() {
                         return Ok(status);
                     }
-                    self.terminate_the_rest(interrupts.last());
+                    self.terminate_the_rest(interrupts.last().map(signal_of));
                     ended = Some(status);
                 }
                 () = tokio::time::sleep(POLL_INTERVAL), if ended.is_some() => {}
@@ -143,9 +159,8 @@ impl Job {
 
     /// Lets the watchdog kill the job [`GRACE`] after this time since the machine's boot.
     fn set_deadline(&self, deadline: Duration) {
-        if let Some(watchdog) = &self.watchdog {
-            watchdog.set_deadline(deadline + GRACE);
-        }
+        self.watchdog.iter().for_each(|it| it.set_deadline(deadline + GRACE));
+        self.group_watchdog.iter().for_each(|it| it.set_deadline(deadline + GRACE));
     }
 
     /// Passes a signal on to all processes but those that got it from the terminal, as we did, or will get it from a
@@ -213,7 +228,7 @@ impl Drop for Job {
         if !self.is_finished {
             self.tree.kill();
         }
-        self.backstop = None;
+        (self.backstop, self.group_watchdog) = (None, None);
         if !self.is_reaped && rustix::process::kill_process(self.child, Signal::KILL).is_ok() {
             self.reap(WaitOptions::empty());
         }
@@ -224,10 +239,16 @@ impl Drop for Job {
     }
 }
 
+fn signal_of(interrupt: Interrupt) -> Signal {
+    match interrupt {
+        Interrupt::Typed => Signal::INT,
+        Interrupt::Terminate => Signal::TERM,
+    }
+}
+
 fn spawn(mut command: Command, options: Options) -> io::Result<(Pid, Option<Watchdog>)> {
     let Options { input, uses_terminal, deadline } = options;
     if Watchdog::is_available() {
-        let deadline = deadline.map(|deadline| deadline + GRACE);
         let (child, watchdog) = Watchdog::start(&command, input, uses_terminal, deadline)?;
         return Ok((child, Some(watchdog)));
     }

@@ -10,8 +10,9 @@
 //! | reports   | 0 once the command runs, or the number of the error that prevented it; then its wait status   |
 
 use conclave_client_lib::for_cli::{since_boot, sleep_while};
+use conclave_system::process::adopt_orphans;
 use rustix::io::Errno;
-use rustix::process::{Pid, WaitOptions, getpid, set_child_subreaper, setpgid, wait};
+use rustix::process::{Pid, WaitOptions, setpgid, wait};
 use std::ffi::OsString;
 use std::fs::File;
 use std::io::{self, Read as _, Write as _};
@@ -25,6 +26,7 @@ use tokio::io::AsyncReadExt as _;
 use tokio::net::unix::pipe;
 use tokio::signal::unix::{SignalKind, signal};
 
+use super::group_watchdog::{self, GroupWatchdog};
 use super::processes::{self, Tree};
 use crate::cli::output::warn;
 
@@ -46,12 +48,17 @@ static IS_ENABLED: AtomicBool = AtomicBool::new(false);
 /// These commands then also adopt and reap child processes, so the program must not start any of its own meanwhile.
 pub fn enable_watchdog() {
     let mut arguments = std::env::args_os();
-    if arguments.next().is_some_and(|name| name == NAME) {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let result = runtime.and_then(|it| it.block_on(guard(&Vec::from_iter(arguments))));
+    let name = arguments.next().unwrap_or_default();
+    let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build();
+    if name == NAME {
+        let result = runtime().and_then(|it| it.block_on(guard(&Vec::from_iter(arguments))));
         if result.is_err() {
             Tree::OWN.kill();
         }
+        std::process::exit(result.is_err().into());
+    }
+    if name == group_watchdog::NAME {
+        let result = runtime().and_then(|it| it.block_on(group_watchdog::guard()));
         std::process::exit(result.is_err().into());
     }
     IS_ENABLED.store(true, Ordering::Relaxed);
@@ -64,16 +71,22 @@ pub(super) struct Watchdog {
 }
 
 impl Watchdog {
-    /// Whether a watchdog can be started. If not, this prints a warning once.
+    /// Whether a watchdog can be started.
     pub(super) fn is_available() -> bool {
+        IS_ENABLED.load(Ordering::Relaxed) && processes::is_visible()
+    }
+
+    /// Starts what has to do where none [is available](Self::is_available), and warns once of what that cannot do.
+    pub(super) fn substitute() -> Option<GroupWatchdog> {
         static WARNING: Once = Once::new();
-        let reason = match (IS_ENABLED.load(Ordering::Relaxed), processes::is_visible()) {
-            (true, true) => return true,
-            (false, _) => "this program has no watchdog",
-            (_, false) => "/proc is not mounted",
+        let started = IS_ENABLED.load(Ordering::Relaxed).then(GroupWatchdog::start);
+        let warning = match started {
+            None => "this program has no watchdog, so the command",
+            Some(Err(_)) => "/proc is not mounted, so the command",
+            Some(Ok(_)) => "the command's children cannot be tracked here, so some",
         };
-        WARNING.call_once(|| warn(&format!("{reason}, so the command may outlive this process")));
-        false
+        WARNING.call_once(|| warn(&format!("{warning} may outlive this process")));
+        started?.ok()
     }
 
     /// Starts a watchdog, and waits until that has started the command, so that no signal misses it.
@@ -83,7 +96,7 @@ impl Watchdog {
         uses_terminal: bool,
         deadline: Option<Duration>,
     ) -> io::Result<(Pid, Self)> {
-        set_child_subreaper(Some(getpid()))?;
+        adopt_orphans()?;
         let ((their_deadlines, deadlines), (mut reports, their_reports)) =
             (io::pipe()?, io::pipe()?);
         let this = Self {
@@ -176,7 +189,7 @@ async fn guard(arguments: &[OsString]) -> io::Result<()> {
 
 /// Starts the command, and protects the watchdog from the signals that are meant for `conclave` or the job.
 fn start(command: &mut Command, uses_terminal: bool) -> io::Result<Pid> {
-    set_child_subreaper(Some(getpid()))?;
+    adopt_orphans()?;
     // Without this, `top` would show the name "exe".
     let _ = std::fs::write("/proc/self/comm", NAME);
     // tokio never removes a handler.

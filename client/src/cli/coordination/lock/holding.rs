@@ -9,10 +9,9 @@ use conclave_client_lib::lease::Lease;
 use conclave_client_lib::lock::{Contender, Lock, LockError};
 use conclave_client_lib::text::shown;
 use conclave_config::ExitCode;
+use conclave_system::process::{argument, exit_code};
 use std::ffi::{OsStr, OsString};
 use std::io::{IsTerminal as _, Write as _};
-use std::os::unix::ffi::OsStrExt as _;
-use std::os::unix::process::ExitStatusExt as _;
 use std::pin::pin;
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -21,7 +20,8 @@ use tempfile::NamedTempFile;
 use super::describe;
 use crate::cli::common::sealed_for::SealedFor;
 use crate::cli::common::{Common, closing, runtime};
-use crate::cli::coordination::job::{Interrupts, Job, Options};
+use crate::cli::coordination::interrupts::Interrupts;
+use crate::cli::coordination::job::{Job, Options};
 use crate::cli::coordination::lease::parse_ttl;
 use crate::cli::output::{Failure, print, warn};
 
@@ -76,6 +76,7 @@ impl Holding {
         proposal: Option<&[u8]>,
         sealed_for: &SealedFor,
     ) -> Result<ExitCode, Failure> {
+        Job::check(&self.command)?;
         let code = runtime()?.block_on(async {
             let run = Run { holding: self, common, name, proposal, interrupts: Interrupts::new()? };
             let client = if self.command.is_empty() {
@@ -170,7 +171,7 @@ impl Run<'_> {
         let mut command = Command::new(program);
         command
             .args(arguments)
-            .env("CONCLAVE_LOCK_KEY", OsStr::from_bytes(lock.key()))
+            .env("CONCLAVE_LOCK_KEY", argument(lock.key()))
             .env("CONCLAVE_LOCK_LEASE", lock.lease().to_string())
             .env("CONCLAVE_LOCK_TOKEN", lock.token().to_string())
             .env_remove(RECEIPT_VARIABLE)
@@ -193,7 +194,7 @@ impl Run<'_> {
                 if !lock.is_lost() {
                     let status = status?;
                     job.finish();
-                    return Ok(status.code().unwrap_or_else(|| 128 + status.signal().unwrap_or(0)));
+                    return Ok(exit_code(status));
                 }
                 lost.await
             }

@@ -8,7 +8,6 @@ use conclave_config::ExitCode;
 use conclave_consensus::execution::kv::call::{Entry, Revision};
 use serde_json::{Map, Value, json};
 use std::ffi::{OsStr, OsString};
-use std::os::unix::ffi::OsStrExt as _;
 
 use crate::cli::common::sealed_for::SealedFor;
 use crate::cli::common::{Common, closing, print_aside, sealed_values, while_read};
@@ -54,7 +53,7 @@ impl Elect {
         let name = name_of(&self.name)?;
         match &self.proposal {
             Some(proposal) => {
-                self.holding.run(common, name, Some(proposal.as_bytes()), &self.sealed_for)
+                self.holding.run(common, name, Some(proposal.as_encoded_bytes()), &self.sealed_for)
             }
             None => common.serve(listen(common, name)),
         }
@@ -96,7 +95,7 @@ fn name_of(typed: &OsStr) -> Result<&[u8], Failure> {
     if typed.is_empty() {
         return Err(Failure::invalid("the name is empty"));
     }
-    Ok(typed.as_bytes())
+    Ok(typed.as_encoded_bytes())
 }
 
 /// The holder of a lock, or a leader with its proposal, in the format that `-w` asks for.

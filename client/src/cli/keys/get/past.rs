@@ -8,7 +8,7 @@ use conclave_consensus::execution::past::Selection;
 use serde_json::{Map, Value, json};
 
 use super::{Get, START_JSON, without_value};
-use crate::cli::common::{Common, found_json, write_out_with_mode};
+use crate::cli::common::{Common, found_json, write_value};
 use crate::cli::copies::source::{Decryption, Source};
 use crate::cli::output::{Failure, Format, json_line};
 use crate::cli::past::{Line, Lines, Opener, Reader, SpooledText, When};
@@ -87,12 +87,7 @@ impl Get {
         let count = usize::try_from(lines.count).unwrap_or(usize::MAX);
         if let Some(path) = &self.out {
             if let Some(Line { entry, protection, .. }) = single {
-                write_out_with_mode(
-                    path,
-                    entry.value,
-                    if protection == Protection::Plain { 0o666 } else { 0o600 },
-                )
-                .await?;
+                write_value(path, entry.value, protection).await?;
             }
             return Ok(count);
         }

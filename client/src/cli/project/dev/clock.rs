@@ -1,9 +1,6 @@
 //! Moves the cluster's clock ahead when the user types a duration such as `+31d`.
 
 use conclave_config::{date, dev_clock};
-use rustix::event::{PollFd, PollFlags, poll};
-use rustix::process::getpgrp;
-use rustix::termios::tcgetpgrp;
 use std::io::{self, BufRead as _};
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -14,9 +11,6 @@ use crate::cli::output::{Failure, note};
 
 /// All jumps together stay below this, so that dates keep their four digits.
 const OFFSET_MAX: Duration = Duration::from_secs(1000 * 365 * 24 * 60 * 60);
-
-/// The pause while the typed lines are for another program.
-const BACKGROUND_PAUSE: Duration = Duration::from_millis(200);
 
 /// Runs until the output fails.
 pub(super) async fn jump_on_request(cluster: &Cluster) -> Result<(), Failure> {
@@ -61,16 +55,8 @@ fn after(offset: Duration, line: &str) -> Result<Duration, &'static str> {
 
 /// The next line of standard input; `None` at its end.
 fn next_line() -> Option<String> {
-    let stdin = io::stdin();
-    // A job in the background would be stopped if it read from its terminal.
-    while tcgetpgrp(&stdin).is_ok() {
-        let is_typed = poll(&mut [PollFd::new(&stdin, PollFlags::IN)], None).is_ok();
-        if is_typed && tcgetpgrp(&stdin).ok().is_none_or(|it| it == getpgrp()) {
-            break;
-        }
-        std::thread::sleep(BACKGROUND_PAUSE);
-    }
-    let line = stdin.lock().split(b'\n').next()?.ok()?;
+    conclave_system::streams::wait_for_typed_line();
+    let line = io::stdin().lock().split(b'\n').next()?.ok()?;
     Some(String::from_utf8_lossy(&line).into_owned())
 }
 

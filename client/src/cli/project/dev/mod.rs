@@ -10,12 +10,12 @@ use clap::Args;
 use conclave_client_lib::client::Client;
 use conclave_config::home::client_config::ClientHome;
 use conclave_config::{ExitCode, dev_clock, shell_word};
+use conclave_system::signals::Hangups;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::time::Instant;
-use tokio::signal::unix::{SignalKind, signal};
 
-use crate::cli::cluster::node::{node_binary, own_binary};
+use crate::cli::cluster::node::{node_binary, own_binary, require_replicas};
 use crate::cli::cluster::process::{Process, isolated, log_to};
 use crate::cli::cluster::{Cluster, Shape};
 use crate::cli::gateway::parse_origin;
@@ -53,9 +53,10 @@ pub(super) struct Dev {
 impl Dev {
     /// Runs until it is dropped, which ends its processes and removes its files.
     pub(super) async fn run(self) -> Result<ExitCode, Failure> {
+        require_replicas()?;
         self.partners.check()?;
         let failed = |error| Failure::new(ExitCode::Io, format!("cannot start: {error}"));
-        let mut hangup = signal(SignalKind::hangup()).map_err(failed)?;
+        let mut hangup = Hangups::catch().map_err(failed)?;
         let scratch = tempfile::Builder::new().prefix("conclave-dev-").tempdir().map_err(failed)?;
         let source = Source::open(&self.directory, scratch.path())?;
         let addresses = self.addresses()?;
@@ -95,7 +96,7 @@ impl Dev {
             ended = feed::show_calls(&cluster) => ended?,
             ended = clock::jump_on_request(&cluster) => ended?,
             ended = console.serve(cluster.clients[0].clone(), None) => ended?,
-            _ = hangup.recv() => {}
+            () = hangup.next() => {}
         }
         Ok(ExitCode::Ok)
     }

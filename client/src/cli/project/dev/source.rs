@@ -1,10 +1,9 @@
 //! A project's files, and their compiler.
 
 use conclave_config::ExitCode;
-use rustix::process::{Pid, Signal, kill_process_group};
+use conclave_system::process::{Order, start_group, tell};
 use std::collections::BTreeMap;
 use std::fs;
-use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, SystemTime};
@@ -34,7 +33,7 @@ pub(super) struct Source {
 }
 
 /// A compiler and its children, which end when this is dropped.
-struct Group(Option<Pid>);
+struct Group(Option<u32>);
 
 impl Source {
     pub(super) fn open(project: &Path, scratch: &Path) -> Result<Self, Failure> {
@@ -107,10 +106,10 @@ impl Source {
 
 /// Returns the compiler's standard output.
 async fn compile(mut command: Command) -> Result<String, Failure> {
-    let child = command.stdin(Stdio::null()).stdout(Stdio::piped()).process_group(0).spawn();
+    let child = start_group(command.stdin(Stdio::null()).stdout(Stdio::piped()));
     let child =
         child.map_err(|error| Failure::file("run", command.get_program().as_ref(), &error))?;
-    let mut group = Group(Some(Pid::from_child(&child)));
+    let mut group = Group(Some(child.id()));
     let output = run_blocking(|| Ok(child.wait_with_output())).await?;
     group.0 = None;
     let output = output
@@ -123,7 +122,7 @@ async fn compile(mut command: Command) -> Result<String, Failure> {
 impl Drop for Group {
     fn drop(&mut self) {
         // This fails only if all of them have ended.
-        let _ = self.0.map(|leader| kill_process_group(leader, Signal::KILL));
+        let _ = self.0.map(|leader| tell(leader, Order::KillGroup));
     }
 }
 
