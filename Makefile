@@ -3,6 +3,11 @@
 # What is measured or shipped is built with the profile `production`, and everything else with `release`, which compiles
 # quickly. CARGO_TARGET_DIR is respected. Nothing here writes to the source tree outside of `target`.
 
+# The make 3.81 of macOS would run each line of a recipe in a shell of its own.
+ifeq ($(filter oneshell,$(.FEATURES)),)
+$(error this Makefile needs GNU make 3.82 or newer; on macOS run `brew install make bash`, and then `gmake $(MAKECMDGOALS)`)
+endif
+
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .ONESHELL:
@@ -14,12 +19,15 @@ MAKEFLAGS += --no-print-directory
 TARGET := $(if $(filter /%,$(firstword $(CARGO_TARGET_DIR))),,$(CURDIR)/)$(or $(CARGO_TARGET_DIR),target)
 export CARGO_TARGET_DIR := $(TARGET)
 BIN := $(TARGET)/release
-PRODUCTION := $(TARGET)/production
+# The processor for which `make production` and `make dist` build: x86_64 or aarch64. It counts only on the command line.
+ARCH := $(shell uname -m)
+PRODUCTION := $(TARGET)$(if $(filter $(ARCH),$(shell uname -m)),,/$(ARCH)-unknown-linux-gnu)/production
+export RUSTC_WRAPPER ?= $(CURDIR)/.ci/rustc
 CARGO := cargo
 SHIPPED := conclave conclave-node conclave-demo conclave-traitor
 # These provide RocksDB, and tell the cargo commands of a recipe where it is.
 ROCKSDB := rocksdb=$$(.ci/rocksdb); eval "$$rocksdb"
-SHIPPED_ROCKSDB := rocksdb=$$(.ci/rocksdb shipped); eval "$$rocksdb"
+SHIPPED_ROCKSDB := rocksdb=$$(.ci/rocksdb shipped $(ARCH)); eval "$$rocksdb"
 AS_SHIPPED := --profile production --locked --workspace --features jemalloc
 # Options for `conclave demo`, as in `make demo DEMO=--fast`.
 DEMO ?=
@@ -45,6 +53,9 @@ COMPARE ?=
 SUITES ?=
 PROTOCOLS ?= pbft tendermint raft
 
+# What `make test-platforms` tries, as in `make test-platforms PLATFORMS="windows macos"`; by default everything.
+PLATFORMS ?=
+
 # With PROGRAMS=DIR, the targets conformance, slow-links, dist, image and test-containers take the programs there instead of building them.
 PROGRAMS ?=
 
@@ -55,7 +66,7 @@ ENGINE ?=
 # The kubectl context of a test cluster for `make test-containers`, which otherwise starts one. It counts only on the command line.
 CONTEXT =
 
-.PHONY: help build build-all production test check test-long advisories test-containers conformance demo screenshots verify-page docs bench compare protocols slow-links fuzz sim seeds models siege dist image tools
+.PHONY: help build build-all production test check test-long advisories test-containers test-platforms conformance demo screenshots verify-page docs bench compare protocols slow-links fuzz sim seeds models siege dist image tools
 
 ## help: this list
 help:
@@ -101,6 +112,10 @@ advisories:
 ## test-containers: the image, the Compose file under podman, and the chart on a kubelet
 test-containers: $(if $(PROGRAMS),,build)
 	exec tests/containers/run "$(or $(PROGRAMS),$(BIN))" $(if $(CONTEXT),--on "$(CONTEXT)" "$(IMAGE)") $(SUITES)
+
+## test-platforms: the packages for old Linux, arm64 under qemu, Windows under Wine, macOS as far as it compiles, the oldest Rust
+test-platforms:
+	exec tests/platforms/run $(PLATFORMS)
 
 ## conformance: etcd's clients and test suites, Kubernetes, Patroni and schemathesis against the gateway
 conformance: $(if $(PROGRAMS),,build-all)
@@ -175,10 +190,10 @@ models:
 siege: build-all
 	exec "$(BIN)/conclave-siege" $(SIEGE)
 
-## dist: a Debian package, an archive for other systems, verify.html, and their checksums, in target/dist
+## dist: a Debian package, an RPM, a wheel, an archive, verify.html, and their checksums, in target/dist (make dist ARCH=aarch64)
 dist: verify-page $(if $(PROGRAMS),,production)
-	.ci/tools dist
-	node/packaging/dist "$(or $(PROGRAMS),$(PRODUCTION))"
+	.ci/tools dist $(ARCH)
+	node/packaging/dist "$(or $(PROGRAMS),$(PRODUCTION))" $(ARCH)
 
 ## image: the container image, without a registry (make image PROGRAMS=target/release)
 image: $(if $(PROGRAMS),,production)
