@@ -51,7 +51,11 @@ impl FromStr for Location {
             _ => return Ok(Self::Folder(text.into())),
         };
         match (scheme.as_str(), rest) {
-            ("file", Some(path)) if path.starts_with('/') => Ok(Self::Folder(path.into())),
+            ("file", Some(path)) if path.starts_with('/') => {
+                // As in file:///C:/archive.
+                let has_drive = cfg!(windows) && path.get(2..3) == Some(":");
+                Ok(Self::Folder(path[usize::from(has_drive)..].into()))
+            }
             ("s3", Some(rest)) => bucket(rest),
             _ => Err(
                 "expected a folder, or s3://BUCKET/PREFIX; the address of a store other than AWS goes into AWS_ENDPOINT_URL",

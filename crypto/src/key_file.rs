@@ -48,6 +48,10 @@ impl KeyFile {
         if length > FILE_BYTES_MAX {
             return Err(malformed(format!("it is larger than {FILE_BYTES_MAX} bytes")));
         }
+        if text.starts_with(&[0xff, 0xfe]) {
+            let reason = "it is in UTF-16, as PowerShell 5 writes it, so save it as UTF-8";
+            return Err(malformed(reason.to_owned()));
+        }
         let text = std::str::from_utf8(&text[..length])
             .map_err(|_| malformed("it is not text in UTF-8".to_owned()))?;
         let text = Zeroizing::new(bare_lines(text));

@@ -47,6 +47,23 @@ pub fn is_regular(file: &File) -> bool {
     file.metadata().is_ok_and(|it| it.is_file())
 }
 
+/// Whether Windows takes this path for a device, as it does `NUL` in every directory. Elsewhere a device is found like a file.
+#[must_use]
+pub fn is_device_name(path: &Path) -> bool {
+    cfg!(windows)
+        && std::path::absolute(path).is_ok_and(|it| it.to_string_lossy().starts_with(r"\\.\"))
+}
+
+/// The name of a file as its directory spells it. On Windows and macOS, a path may have other capitals.
+#[must_use]
+pub fn name_on_disk(path: &Path) -> Option<String> {
+    let name = |path: &Path| Some(path.file_name()?.to_string_lossy().into_owned());
+    let typed = name(path)?;
+    let found = path.canonicalize().ok().filter(|_| !cfg!(target_os = "linux"));
+    let is_same = |it: &String| it.to_lowercase() == typed.to_lowercase();
+    found.as_deref().and_then(name).filter(is_same).or(Some(typed))
+}
+
 /// The free bytes of the disk that holds `path`, if one of `others` lies on the same disk; never on Windows, where no replica
 /// has a disk to keep free.
 #[must_use]

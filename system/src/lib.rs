@@ -10,7 +10,7 @@
 //! | [`places`]    | where a user's settings and caches lie                                |
 //! | [`private`]   | files that only their user can reach                                  |
 //! | [`process`]   | limits, process groups and exit codes                                 |
-//! | [`shell`]     | commands that a message tells the user to type                        |
+//! | [`shell`]     | wildcards, and commands that a message tells the user to type         |
 //! | [`streams`]   | standard input and output, and the terminal                           |
 //! | [`usage`]     | the CPU time, memory and files that this process uses                 |
 //! | `agent`       | a connection to `ssh-agent`; needs the feature `agent`                |

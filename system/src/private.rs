@@ -60,7 +60,16 @@ pub fn create_new(path: &Path) -> io::Result<File> {
     #[cfg(unix)]
     return with_mode(0o600).create_new(true).open(path);
     #[cfg(windows)]
-    acl::Descriptor::private()?.create_new(path)
+    {
+        let file = acl::Descriptor::private()?.create_new(path)?;
+        // FAT and exFAT take the list, and drop it.
+        if !acl::is_private(&file)? {
+            std::fs::remove_file(path)?;
+            let why = "its file system cannot keep a file private; choose a disk with NTFS";
+            return Err(io::Error::new(io::ErrorKind::Unsupported, why));
+        }
+        Ok(file)
+    }
 }
 
 /// Creates a private file to write, or empties an existing one, which stays as open as it is.

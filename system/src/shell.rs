@@ -1,6 +1,6 @@
-//! Commands that a message tells the user to type: for a POSIX shell, or on Windows for PowerShell.
+//! The user's shell, which is one of POSIX or on Windows PowerShell: what it leaves undone, and commands to type into it.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// A path as it has to be typed: in single quotes where it has more than plain characters.
 #[must_use]
@@ -27,11 +27,28 @@ pub fn make_private(path: &Path) -> String {
     let file = word(path);
     #[cfg(windows)]
     return format!(
-        "icacls {file} /reset; icacls {file} /inheritance:r /grant:r '*{}:F'",
+        "takeown /f {file}; icacls {file} /reset; icacls {file} /inheritance:r /grant:r '*{}:F'",
         crate::windows::acl::own_sid().unwrap_or_default()
     );
     #[cfg(not(windows))]
     format!("chmod 600 {file}")
+}
+
+/// The files that arguments name. The shells of Windows leave the wildcards `*` and `?` to the program. As in a POSIX shell, a
+/// pattern that matches nothing stays.
+#[must_use]
+pub fn expand(arguments: &[PathBuf]) -> Vec<PathBuf> {
+    #[cfg(windows)]
+    let matches = |argument: &PathBuf| {
+        let pattern =
+            argument.to_str().filter(|it| it.contains(['*', '?']) && !argument.exists())?;
+        let options = glob::MatchOptions { case_sensitive: false, ..glob::MatchOptions::new() };
+        let found = glob::glob_with(&pattern.replace('[', "[[]"), options).ok()?;
+        Some(Vec::from_iter(found.flatten())).filter(|it| !it.is_empty())
+    };
+    #[cfg(not(windows))]
+    let matches = |_: &PathBuf| None;
+    arguments.iter().flat_map(|it| matches(it).unwrap_or_else(|| vec![it.clone()])).collect()
 }
 
 fn posix_word(text: &str) -> String {

@@ -35,6 +35,15 @@ pub fn output_and_errors_mix() -> bool {
     crate::windows::is_one_file_or_pipe(&output, &errors)
 }
 
+/// Whether a write has failed because the reader has closed the pipe.
+#[must_use]
+pub fn is_closed_pipe(error: &io::Error) -> bool {
+    /// ERROR_PIPE_NOT_CONNECTED, which `std` does not count.
+    const NOT_CONNECTED: i32 = 233;
+    error.kind() == io::ErrorKind::BrokenPipe
+        || cfg!(windows) && error.raw_os_error() == Some(NOT_CONNECTED)
+}
+
 /// Returns when the reader of standard output has closed the pipe. On Windows, only the next write notices that.
 #[cfg(feature = "tokio")]
 pub async fn output_closed() {

@@ -81,7 +81,7 @@ impl Listener {
 #[expect(missing_docs, reason = "as on Unix")]
 impl Listener {
     pub async fn bind(_: &Path) -> io::Result<Self> {
-        Err(crate::windows::lacks("Unix sockets that name their callers"))
+        Err(crate::windows::lacks("Unix sockets that name their callers; use a port, or WSL 2"))
     }
 
     pub async fn accept(&self) -> io::Result<Stream> {

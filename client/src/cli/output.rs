@@ -98,7 +98,7 @@ pub fn print_page(text: &[u8]) -> Result<bool, Failure> {
     let text = escaped.as_ref().map_or(text, String::as_bytes);
     match stdout.write_all(text).and_then(|()| stdout.flush()) {
         Ok(()) => Ok(true),
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
+        Err(error) if conclave_system::streams::is_closed_pipe(&error) => Ok(false),
         Err(error) => Err(Failure::new(ExitCode::Io, format!("cannot write to stdout: {error}"))),
     }
 }

@@ -116,14 +116,18 @@ pub(super) fn decrypt(
     key: &Private,
     given: Option<&Passphrase>,
 ) -> Result<SecretKey, ConfigError> {
-    let opened = match given {
-        _ if !key.is_encrypted() => {
-            return key.open(&[]).ok_or_else(|| invalid(path, "the key is damaged; copy it again"));
-        }
-        Some(passphrase) => key.open(passphrase.as_bytes()),
-        None => key.open(Passphrase::for_key(path)?.as_bytes()),
+    let open = |passphrase: &Passphrase| {
+        let wrong = "the passphrase is wrong, or the file is damaged";
+        let why = if passphrase.is_utf16() { super::passphrase::UTF16 } else { wrong };
+        key.open(passphrase.as_bytes()).ok_or_else(|| invalid(path, why))
     };
-    opened.ok_or_else(|| invalid(path, "the passphrase is wrong, or the file is damaged"))
+    match given {
+        _ if !key.is_encrypted() => {
+            key.open(&[]).ok_or_else(|| invalid(path, "the key is damaged; copy it again"))
+        }
+        Some(passphrase) => open(passphrase),
+        None => open(&Passphrase::for_key(path)?),
+    }
 }
 
 /// The text of a file with this key, which must not be external.

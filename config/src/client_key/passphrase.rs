@@ -16,6 +16,9 @@ pub const PASSPHRASE_VARIABLE: &str = "CONCLAVE_PASSPHRASE_FILE";
 /// The longest passphrase that `ssh-add` reads.
 const BYTES_MAX: usize = 1023;
 
+pub(super) const UTF16: &str =
+    "the passphrase's file is in UTF-16, as PowerShell 5 writes it; save it as UTF-8";
+
 /// A passphrase of 1 to 1,023 bytes, which are zeroed when it is dropped.
 pub struct Passphrase(Zeroizing<Vec<u8>>);
 
@@ -40,13 +43,22 @@ impl Passphrase {
         Self::checked(path, line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line))
     }
 
+    /// As [`Self::read`], for a passphrase that is to be set.
+    ///
+    /// # Errors
+    /// Also when the file is in UTF-16, since nobody could type its bytes.
+    pub fn read_new(path: &Path) -> Result<Self, ConfigError> {
+        Self::read(path)?.typable(path)
+    }
+
     /// The passphrase for the new key file `key`: from the file of [`PASSPHRASE_VARIABLE`], or else typed twice.
     ///
     /// # Errors
     /// As [`Self::read`] and [`Self::ask_twice`].
     pub fn for_new_key(key: &Path) -> Result<Self, ConfigError> {
         let ask = || Self::ask_twice(key, PASSPHRASE_VARIABLE);
-        path_in(PASSPHRASE_VARIABLE).map_or_else(ask, |file| Self::of_variable(&file))
+        path_in(PASSPHRASE_VARIABLE)
+            .map_or_else(ask, |file| Self::of_variable(&file)?.typable(&file))
     }
 
     /// Asks on the terminal for a new passphrase of `key`. `option` is the way to name a file instead.
@@ -68,6 +80,15 @@ impl Passphrase {
 
     pub(super) fn as_bytes(&self) -> &[u8] {
         &self.0
+    }
+
+    /// Fails if it comes from a file in UTF-16. Such bytes still open a key that was encrypted with them.
+    fn typable(self, path: &Path) -> Result<Self, ConfigError> {
+        if self.is_utf16() { Err(invalid(path, UTF16)) } else { Ok(self) }
+    }
+
+    pub(super) fn is_utf16(&self) -> bool {
+        matches!(self.0[..], [0xff, 0xfe, ..] | [0xfe, 0xff, ..])
     }
 
     fn of_variable(file: &Path) -> Result<Self, ConfigError> {
@@ -104,5 +125,18 @@ impl Passphrase {
 impl fmt::Debug for Passphrase {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.write_str("Passphrase")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_in_utf16_sets_no_passphrase_but_still_opens_a_key() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, b"\xff\xfea\0\r\0\n\0").unwrap();
+        assert!(Passphrase::read_new(file.path()).unwrap_err().to_string().contains(UTF16));
+        assert_eq!(Passphrase::read(file.path()).unwrap().as_bytes(), b"\xff\xfea\0");
     }
 }

@@ -5,6 +5,7 @@ pub mod command_line;
 pub(crate) mod date;
 pub(crate) mod exit_code;
 pub mod memory;
+#[cfg(not(target_arch = "wasm32"))]
 pub mod output;
 pub(crate) mod shell;
 #[cfg(not(target_arch = "wasm32"))]

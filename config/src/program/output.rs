@@ -19,7 +19,7 @@ pub fn write(text: fmt::Arguments<'_>) {
     let Err(error) = stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()) else {
         return;
     };
-    if error.kind() == io::ErrorKind::BrokenPipe {
+    if conclave_system::streams::is_closed_pipe(&error) {
         process::exit(ENDED_BY_SIGPIPE);
     }
     eprintln!("cannot write to stdout: {error}");

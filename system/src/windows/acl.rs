@@ -14,8 +14,8 @@ use windows_sys::Win32::Security::Authorization::{
 };
 use windows_sys::Win32::Security::{
     ACCESS_ALLOWED_ACE, ACE_HEADER, DACL_SECURITY_INFORMATION, GetAce, GetSecurityDescriptorDacl,
-    GetTokenInformation, INHERIT_ONLY_ACE, PSID, SECURITY_ATTRIBUTES, TOKEN_QUERY, TOKEN_USER,
-    TokenUser,
+    GetSecurityDescriptorOwner, GetTokenInformation, INHERIT_ONLY_ACE, OWNER_SECURITY_INFORMATION,
+    PSID, SECURITY_ATTRIBUTES, TOKEN_QUERY, TOKEN_USER, TokenUser,
 };
 use windows_sys::Win32::Storage::FileSystem::{
     CREATE_NEW, CreateDirectoryW, CreateFileW, FILE_ATTRIBUTE_NORMAL, FILE_READ_ATTRIBUTES,
@@ -61,7 +61,11 @@ impl Descriptor {
 
     /// One with the list of this file.
     pub(crate) fn of(file: &File) -> io::Result<Self> {
-        let (handle, what) = (file.as_raw_handle(), DACL_SECURITY_INFORMATION);
+        Self::parts_of(file, DACL_SECURITY_INFORMATION)
+    }
+
+    fn parts_of(file: &File, what: u32) -> io::Result<Self> {
+        let handle = file.as_raw_handle();
         let (no_sid, no_list, mut made) = (null_mut(), null_mut(), null_mut());
         // SAFETY: The handle is open, the parts are optional, and `made` takes the result.
         match unsafe {
@@ -84,7 +88,8 @@ impl Descriptor {
     pub(crate) fn create_new(&self, path: &Path) -> io::Result<File> {
         let (path, attributes) = (long_path(path)?, self.attributes());
         let shared = FILE_SHARE_READ | FILE_SHARE_WRITE | FILE_SHARE_DELETE;
-        let (rights, flags) = (GENERIC_WRITE | FILE_READ_ATTRIBUTES, FILE_ATTRIBUTE_NORMAL);
+        let (rights, flags) =
+            (GENERIC_WRITE | FILE_READ_ATTRIBUTES | READ_CONTROL, FILE_ATTRIBUTE_NORMAL);
         // SAFETY: The path ends in a zero, the descriptor outlives the call, and nothing else owns the new handle.
         unsafe {
             let handle = CreateFileW(
@@ -112,15 +117,18 @@ impl Descriptor {
         SECURITY_ATTRIBUTES { nLength: size, lpSecurityDescriptor: self.0, bInheritHandle: 0 }
     }
 
-    /// Whether its list lets nobody at the file but this user and the [`TRUSTED`].
+    /// Whether nobody but this user and the [`TRUSTED`] gets at the file. Its owner does, who can always change the list.
     fn is_private(&self) -> io::Result<bool> {
         let own = own_sid()?;
-        let (mut is_present, mut list, mut is_default) = (0, null_mut(), 0);
-        // SAFETY: The list and its entries lie in the descriptor, and an entry is read as the type that its header names.
+        let is_trusted = |who: String| who == own || TRUSTED.contains(&&*who);
+        let (mut is_present, mut list, mut owner, mut is_default) = (0, null_mut(), null_mut(), 0);
+        // SAFETY: The owner, the list and its entries lie in the descriptor, and an entry is read as the type that its header names.
         unsafe {
             check(GetSecurityDescriptorDacl(self.0, &mut is_present, &mut list, &mut is_default))?;
+            check(GetSecurityDescriptorOwner(self.0, &mut owner, &mut is_default))?;
             // Without a list, as on FAT, everybody may do everything.
-            if is_present == 0 || list.is_null() {
+            if is_present == 0 || list.is_null() || owner.is_null() || !is_trusted(text_of(owner)?)
+            {
                 return Ok(false);
             }
             for index in 0..(*list).AceCount {
@@ -135,7 +143,7 @@ impl Descriptor {
                 }
                 let entry = entry.cast::<ACCESS_ALLOWED_ACE>();
                 let who = text_of((&raw mut (*entry).SidStart).cast())?;
-                if (*entry).Mask & !HARMLESS != 0 && who != own && !TRUSTED.contains(&&*who) {
+                if (*entry).Mask & !HARMLESS != 0 && !is_trusted(who) {
                     return Ok(false);
                 }
             }
@@ -146,13 +154,13 @@ impl Descriptor {
 
 impl Drop for Descriptor {
     fn drop(&mut self) {
-        // SAFETY: Both constructors get memory that is to be freed so.
+        // SAFETY: Every constructor gets memory that is to be freed so.
         unsafe { LocalFree(self.0) };
     }
 }
 
 pub(crate) fn is_private(file: &File) -> io::Result<bool> {
-    Descriptor::of(file)?.is_private()
+    Descriptor::parts_of(file, DACL_SECURITY_INFORMATION | OWNER_SECURITY_INFORMATION)?.is_private()
 }
 
 /// The security identifier of this process's user, such as `S-1-5-21-…-1001`.
@@ -215,9 +223,11 @@ mod tests {
             ("(A;;WD;;;AU)", false),
             ("(A;;FW;;;S-1-5-21-1-2-3-1002)", false),
         ] {
-            let list = Descriptor::parse(&format!("D:{own}{others}")).unwrap();
+            let list = Descriptor::parse(&format!("O:BAD:{own}{others}")).unwrap();
             assert_eq!(list.is_private().unwrap(), is_private, "{others}");
         }
-        assert!(!Descriptor::parse("O:SY").unwrap().is_private().unwrap());
+        for descriptor in ["O:SY".to_owned(), format!("O:S-1-5-21-1-2-3-1002D:{own}")] {
+            assert!(!Descriptor::parse(&descriptor).unwrap().is_private().unwrap());
+        }
     }
 }

@@ -17,8 +17,13 @@ pub(crate) async fn read_json(what: &'static str, argument: String) -> Result<St
 pub(crate) fn check_json(what: &str, json: &str) -> Result<(), Failure> {
     serde_json::from_str(json).map(|IgnoredAny| ()).map_err(|error| {
         let is_word = json.starts_with(char::is_alphabetic);
-        let advice =
-            if is_word { "; a text needs its quotation marks, as in '\"text\"'" } else { "" };
+        let advice = if cfg!(windows) && !json.contains('"') {
+            "; PowerShell 5 removes the quotation marks of an argument, so use version 7.3 or newer"
+        } else if is_word {
+            "; a text needs its quotation marks, as in '\"text\"'"
+        } else {
+            ""
+        };
         Failure::invalid(format!("the {what} is not JSON: {error}{advice}"))
     })
 }

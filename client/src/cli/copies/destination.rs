@@ -64,7 +64,9 @@ fn layout_of(path: &Path) -> Result<Layout, Failure> {
 /// The file to create or replace; `None` for standard output, a pipe or a device.
 fn regular_file(path: &Path) -> io::Result<Option<PathBuf>> {
     match path.metadata() {
-        _ if takes_standard_output(path) => Ok(None),
+        _ if takes_standard_output(path) || conclave_system::files::is_device_name(path) => {
+            Ok(None)
+        }
         Ok(found) if found.is_dir() => Err(io::ErrorKind::IsADirectory.into()),
         Ok(found) => found.is_file().then(|| path.canonicalize()).transpose(),
         Err(_) => Ok(Some(path.to_owned())),
@@ -91,7 +93,7 @@ async fn stream(path: PathBuf, spool: Spool) -> Result<(), Failure> {
         } else {
             File::create(&path).and_then(|mut it| spool.write(&mut it))
         };
-        let error = written.err().filter(|it| it.kind() != io::ErrorKind::BrokenPipe);
+        let error = written.err().filter(|it| !conclave_system::streams::is_closed_pipe(it));
         error.map_or(Ok(()), |error| Err(Failure::file("write", &path, &error)))
     })
     .await

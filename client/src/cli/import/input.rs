@@ -77,10 +77,10 @@ impl Input {
     /// Opens a file; `-` is standard input.
     pub(super) fn open(path: &Path) -> Result<Self, Failure> {
         let failed = |error: io::Error| Failure::file("read", path, &error);
-        let mut file = open_input(path).map_err(failed)?;
-        if file.metadata().is_ok_and(|it| it.is_dir()) {
+        if path.as_os_str() != "-" && path.is_dir() {
             return Err(failed(io::ErrorKind::IsADirectory.into()));
         }
+        let mut file = open_input(path).map_err(failed)?;
         let start = if is_regular(&file) { file.stream_position().ok() } else { None };
         Ok(Self { file, start, path: path.to_path_buf() })
     }

@@ -41,8 +41,7 @@ impl Import {
         }
         let piped = ["/dev", "/proc"].iter().any(|root| self.file.starts_with(root))
             && !self.file.symlink_metadata().is_ok_and(|it| it.is_file());
-        let name = self.file.file_name().filter(|name| !piped && *name != "-")?;
-        Some(name.to_string_lossy().into_owned())
+        conclave_system::files::name_on_disk(&self.file).filter(|name| !piped && name != "-")
     }
 
     pub(super) async fn checkpoint(&self, client: &Client) -> Result<Checkpoint, Failure> {

@@ -56,8 +56,9 @@ pub(super) fn create(name: &str) -> Result<(), Failure> {
         write(&root.join(path), &text.replace("# @PIN@", &pin))?;
     }
     LIBRARY.iter().try_for_each(|(path, text)| write(&root.join("conclave").join(path), text))?;
+    let next = if conclave_system::process::HAS_REPLICAS { "next" } else { "next, under WSL 2" };
     note(&format!(
-        "the rules and their test are in {name}/src/lib.rs; next: conclave application dev {name}"
+        "the rules and their test are in {name}/src/lib.rs; {next}: conclave application dev {name}"
     ));
     Ok(())
 }

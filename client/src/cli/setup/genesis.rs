@@ -54,6 +54,7 @@ struct Assemble {
 impl GenesisCommand {
     pub(crate) fn run(self, common: &Common) -> Result<ExitCode, Failure> {
         let Action::Assemble(Assemble { files, name, protocol, limit, out, homes }) = self.action;
+        let files = conclave_system::shell::expand(&files);
         let options = AssembleOptions {
             name,
             protocol: protocol.engine(),

@@ -38,7 +38,7 @@ impl SetPassphrase {
         client_key::require_in_file(&path)?;
         let key = if is_whole { common.home()?.key } else { client_key::open(home)? };
         let new = match &self.new_from {
-            Some(file) => Some(Passphrase::read(file)?),
+            Some(file) => Some(Passphrase::read_new(file)?),
             None if self.remove => None,
             None => Some(Passphrase::ask_twice(&path, "--new-from")?),
         };

@@ -117,8 +117,8 @@ impl Job {
                 deadline = next_deadline() => self.set_deadline(deadline),
                 status = self.command_status(), if ended.is_none() => {
                     let status = status.map_err(|error| Failure::file("finish", &self.program, &error))?;
-                    // Another process may get the command's id now.
-                    (self.backstop, self.group_watchdog) = (None, None);
+                    // Another process may get the command's id now, but not while its group exists.
+                    self.backstop = None;
                     if interrupts.last().is_none() && status.signal().is_none() {
                         return Ok(status);
                     }
@@ -180,7 +180,8 @@ impl Job {
     /// background commands ignore SIGINT. The others may be cleaning up, which a second signal could cut short.
     fn terminate_the_rest(&self, interrupt: Option<Signal>) {
         let rest = self.tree.running();
-        match interrupt {
+        // Without `/proc`, nothing says which of them ignore SIGINT.
+        match interrupt.filter(|it| *it != Signal::INT || processes::is_visible()) {
             None => self.forward(Signal::TERM),
             Some(signal) => {
                 let unaware = rest.iter().filter(|it| it.ignores(signal));

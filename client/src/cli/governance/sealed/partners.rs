@@ -29,7 +29,7 @@ impl Partners {
         client: &Client,
     ) -> Result<Vec<Signed<Recipient>>, Failure> {
         let mut given = Vec::new();
-        for path in &self.files {
+        for path in &conclave_system::shell::expand(&self.files) {
             let text = decode(&read_file("recipient", path.clone()).await?).unwrap_or_default();
             let signed = recipient_file::parse(path, &text, &client.cluster())?;
             self.check(client, path, &signed.value.organization).await?;
