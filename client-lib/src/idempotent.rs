@@ -205,8 +205,11 @@ impl Client {
                 None => sleep(RETRY_PAUSE).await,
             }
         }
-        let why = "no quorum of the replicas agrees on whether the call has run; try again, and if it stays so, run `conclave doctor`";
-        Err(ClientError::Answer(why.to_owned()))
+        // So many have answered the ordered request by which `inquire_of_quorum` tries the cluster.
+        let sizes = self.epochs().members().sizes();
+        let (answered, of, needed) = (sizes.f_plus_one(), sizes.n(), sizes.quorum());
+        let why = "\n  no quorum agrees on whether the call has run; try again, and if it stays so, run `conclave doctor`";
+        Err(ClientError::Unreachable { answered, of, needed, unknown: true, why: why.to_owned() })
     }
 
     async fn earlier_call(&self, position: RequestPosition) -> Option<EarlierCall> {

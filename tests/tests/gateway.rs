@@ -125,7 +125,7 @@ fn a_lookup_runs_nothing_and_calls_no_outcome_final_that_is_not() {
     fs::write(file, format!("{text}\n[addresses]\n2 = \"{nowhere}\"\n3 = \"{nowhere}\"\n"))
         .expect("our own file");
     let arguments = ["lookup", "bank", "--idempotency-key", "a b", "--timeout", "10s"];
-    cluster.conclave(0, &arguments).exits(2).says(&["no quorum of the replicas agrees"]);
+    cluster.conclave(0, &arguments).exits(2).says(&["no quorum agrees"]);
 }
 
 #[test]
