@@ -1,5 +1,5 @@
 //! Verifies a receipt, a proof or a disclosure, and says what it proves. The command line, the gateway, the console and
-//! `verify.html` all use this crate, so that they cannot disagree. It does no IO, and any release may change it.
+//! `verify.html` all use this crate, so that they cannot disagree. It does no IO.
 #![warn(missing_docs)]
 
 mod age;
