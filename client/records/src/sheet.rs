@@ -297,12 +297,11 @@ fn inert(cell: &str) -> String {
 
 /// The crate's own conversion would hide a closed pipe.
 fn io_error(error: csv::Error) -> io::Error {
-    let kind = if let csv::ErrorKind::Io(inner) = error.kind() {
-        inner.kind()
-    } else {
-        io::ErrorKind::Other
-    };
-    io::Error::new(kind, error)
+    if !error.is_io_error() {
+        return io::Error::other(error);
+    }
+    let csv::ErrorKind::Io(inner) = error.into_kind() else { unreachable!("it was just checked") };
+    inner
 }
 
 #[cfg(test)]

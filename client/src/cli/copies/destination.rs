@@ -91,7 +91,7 @@ async fn stream(path: PathBuf, spool: Spool) -> Result<(), Failure> {
         let written = if is_standard_output(&path) {
             spool.write(&mut io::stdout())
         } else {
-            File::create(&path).and_then(|mut it| spool.write(&mut it))
+            File::options().write(true).open(&path).and_then(|mut it| spool.write(&mut it))
         };
         let error = written.err().filter(|it| !conclave_system::streams::is_closed_pipe(it));
         error.map_or(Ok(()), |error| Err(Failure::file("write", &path, &error)))
