@@ -1,4 +1,4 @@
-//! What differs between Linux, macOS and Windows. The command line and the libraries reach the system through this crate and
+//! This crate hides the differences between Linux, macOS and Windows. The command line and the libraries reach the system through it and
 //! through the portable part of `std`. A replica also uses what Linux and macOS have in common.
 //!
 //! | module        | what it gives                                                         |

@@ -9,7 +9,7 @@ use std::path::Path;
 #[cfg(windows)]
 use crate::windows::acl;
 
-/// Who can reach a file.
+/// The permissions of a file, as far as they show whether other users can reach it.
 #[derive(Debug, Clone, Copy)]
 pub struct Access {
     /// The permission bits. Windows has none, so there they are 0600 or 0666.

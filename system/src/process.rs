@@ -12,7 +12,7 @@ use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 /// Whether `conclave-node` exists for this system.
 pub const HAS_REPLICAS: bool = cfg!(unix);
 
-/// What a process is told to do.
+/// A signal that [`tell`] sends to a process.
 #[derive(Debug, Clone, Copy)]
 pub enum Order {
     /// SIGSTOP.

@@ -117,7 +117,7 @@ impl Job {
                 deadline = next_deadline() => self.set_deadline(deadline),
                 status = self.command_status(), if ended.is_none() => {
                     let status = status.map_err(|error| Failure::file("finish", &self.program, &error))?;
-                    // Another process may get the command's id now, but not while its group exists.
+                    // Another process may get the command's id now. The group watchdog stays, because a group keeps its id in use.
                     self.backstop = None;
                     if interrupts.last().is_none() && status.signal().is_none() {
                         return Ok(status);

@@ -76,7 +76,7 @@ impl Watchdog {
         IS_ENABLED.load(Ordering::Relaxed) && processes::is_visible()
     }
 
-    /// Starts what has to do where none [is available](Self::is_available), and warns once of what that cannot do.
+    /// Starts a [`GroupWatchdog`] in place of this one, if it can, and warns once that processes may outlive `conclave`.
     pub(super) fn substitute() -> Option<GroupWatchdog> {
         static WARNING: Once = Once::new();
         let started = IS_ENABLED.load(Ordering::Relaxed).then(GroupWatchdog::start);
