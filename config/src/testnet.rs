@@ -38,6 +38,10 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 
+/// The first port of a testnet, unless another is chosen.
+#[doc(hidden)]
+pub const BASE_PORT: u16 = 27100;
+
 /// The distance from one replica's ports to those of the next.
 const PORTS_APART: u16 = 10;
 
@@ -80,7 +84,7 @@ impl TestnetOptions {
             clients: 4,
             organizations: Vec::new(),
             protocol: Protocol::default(),
-            base_port: 27100,
+            base_port: BASE_PORT,
             hosts: vec![IpAddr::V4(Ipv4Addr::LOCALHOST)],
             host_names: Vec::new(),
             limits: Limits::default(),

@@ -5,16 +5,16 @@ use std::io;
 use std::process::{Child, Command, ExitStatus};
 
 #[cfg(unix)]
-use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, setrlimit};
+use rustix::process::{self as unix, Pid, Resource, Rlimit, getrlimit, setrlimit};
 #[cfg(unix)]
 use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 
 /// Whether `conclave-node` exists for this system.
 pub const HAS_REPLICAS: bool = cfg!(unix);
 
-/// A signal that [`tell`] sends to a process.
+/// The signals that [`send`] knows.
 #[derive(Debug, Clone, Copy)]
-pub enum Order {
+pub enum Signal {
     /// SIGSTOP.
     Pause,
     /// SIGCONT.
@@ -78,7 +78,7 @@ pub fn ignores(signal: i32) -> bool {
 /// On every system but Linux.
 pub fn adopt_orphans() -> io::Result<()> {
     #[cfg(target_os = "linux")]
-    return Ok(rustix::process::set_child_subreaper(Some(rustix::process::getpid()))?);
+    return Ok(unix::set_child_subreaper(Some(unix::getpid()))?);
     #[cfg(not(target_os = "linux"))]
     Err(io::ErrorKind::Unsupported.into())
 }
@@ -104,20 +104,20 @@ pub fn start_group(command: &mut Command) -> io::Result<Child> {
     Err(crate::windows::lacks("process groups"))
 }
 
-/// Gives an order to the process with this id.
+/// Sends a signal to the process with this id.
 ///
 /// # Errors
 /// When there is no such process, or it is another user's.
 #[cfg_attr(windows, expect(unused_variables))]
-pub fn tell(id: u32, order: Order) -> io::Result<()> {
+pub fn send(id: u32, signal: Signal) -> io::Result<()> {
     #[cfg(unix)]
     {
         let id =
             i32::try_from(id).ok().and_then(Pid::from_raw).ok_or(io::ErrorKind::InvalidInput)?;
-        Ok(match order {
-            Order::Pause => rustix::process::kill_process(id, Signal::STOP),
-            Order::Resume => rustix::process::kill_process(id, Signal::CONT),
-            Order::KillGroup => rustix::process::kill_process_group(id, Signal::KILL),
+        Ok(match signal {
+            Signal::Pause => unix::kill_process(id, unix::Signal::STOP),
+            Signal::Resume => unix::kill_process(id, unix::Signal::CONT),
+            Signal::KillGroup => unix::kill_process_group(id, unix::Signal::KILL),
         }?)
     }
     #[cfg(windows)]
@@ -156,7 +156,7 @@ mod tests {
     #[test]
     fn a_killed_group_ends_with_the_code_that_a_shell_reports() {
         let mut child = start_group(Command::new("sleep").arg("100")).unwrap();
-        tell(child.id(), Order::KillGroup).unwrap();
+        send(child.id(), Signal::KillGroup).unwrap();
         assert_eq!(exit_code(child.wait().unwrap()), 137);
     }
 }

@@ -3,7 +3,7 @@
 use super::{CommandError, cluster_version, create_journal, warn_of};
 use conclave_config::program::command_line::on_disk;
 use conclave_config::testnet::volumes::{self, Founded};
-use conclave_config::testnet::{TestnetOptions, testnet_with};
+use conclave_config::testnet::{BASE_PORT, TestnetOptions, testnet_with};
 use conclave_config::{Address, AddressError, Algorithm, shell_word};
 use conclave_consensus::common::membership::Limits;
 use conclave_consensus::common::version::ClusterVersion;
@@ -26,7 +26,7 @@ pub struct TestnetArgs {
     #[arg(long, default_value_t, value_name = "NAME")]
     protocol: Algorithm,
     /// Port of replica 0; replica i has this + 10·i, clients the next one, HTTP the one after.
-    #[arg(long, default_value_t = 27100, value_name = "PORT")]
+    #[arg(long, default_value_t = BASE_PORT, value_name = "PORT")]
     base_port: u16,
     /// Hosts of the replicas, as IP addresses or DNS names: one for all, or one for each.
     #[arg(long, value_delimiter = ',', default_value = "127.0.0.1", value_name = "HOST,…", value_parser = host)]

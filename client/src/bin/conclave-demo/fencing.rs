@@ -5,7 +5,7 @@ use conclave_client::cli::output::Failure;
 use conclave_client::{Fence, TokenError};
 use conclave_config::{ExitCode, genesis};
 use conclave_consensus::execution::kv::call::Revision;
-use conclave_system::process::{self, start_group, tell};
+use conclave_system::process::{Signal, send, start_group};
 use std::io::{self, BufRead as _, Read as _, Write as _};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -59,15 +59,15 @@ impl Story {
         let token = crane.admit(receipt).map_err(refused)?.revision;
         self.stage.say(&format!("{second} gets the lock, and the crane accepts token {token}"))?;
 
-        signal(order.job, process::Order::Resume)?;
+        signal(order.job, Signal::Resume)?;
         match crane.admit(&holder.order().await?.receipt) {
             Err(error @ TokenError::Stale { .. }) => {
                 self.stage.say(&format!("the first job wakes up and writes: {error}"))?;
             }
             other => return Err(wrong(format!("the late write was not fenced out: {other:?}"))),
         }
-        signal(order.watchdog, process::Order::Resume)?;
-        signal(holder.pid(), process::Order::Resume)?;
+        signal(order.watchdog, Signal::Resume)?;
+        signal(holder.pid(), Signal::Resume)?;
         holder.notices_loss().await?;
         self.stage.say("its `conclave lock` wakes up, finds the lease gone, and stops the job")?;
         lock.unlock().await?;
@@ -87,9 +87,9 @@ impl Story {
             let ttl_s = (if self.fast { 2 } else { 3 }) << attempt;
             let mut holder = self.start_holder(ttl_s)?;
             if let Ok(order) = holder.order().await {
-                signal(holder.pid(), process::Order::Pause)?;
-                signal(order.watchdog, process::Order::Pause)?;
-                signal(order.job, process::Order::Pause)?;
+                signal(holder.pid(), Signal::Pause)?;
+                signal(order.watchdog, Signal::Pause)?;
+                signal(order.job, Signal::Pause)?;
                 return Ok((holder, order, ttl_s));
             }
             said = holder.complaint().await?;
@@ -170,8 +170,8 @@ impl Drop for Holder {
     }
 }
 
-fn signal(process: u32, order: process::Order) -> Result<(), Failure> {
-    tell(process, order).map_err(|error| wrong(format!("cannot send a signal: {error}")))
+fn signal(process: u32, signal: Signal) -> Result<(), Failure> {
+    send(process, signal).map_err(|error| wrong(format!("cannot send a signal: {error}")))
 }
 
 /// Waits for a pipe on another thread, so that the page and the load go on meanwhile.

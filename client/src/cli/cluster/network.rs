@@ -5,6 +5,7 @@
 //! process only, whatever it is and however it ends. macOS has only 127.0.0.1, so there a cluster takes a range of its ports in
 //! the same way.
 
+use conclave_config::testnet::BASE_PORT;
 use std::io;
 use std::net::{Ipv4Addr, TcpListener};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -14,9 +15,6 @@ const MARK_PORT: u16 = 27099;
 
 /// Networks 127.1.0.0/24 to 127.250.255.0/24; the others are left to programs that need fixed addresses.
 const NETWORKS: u32 = 250 * 256;
-
-/// The first port of a cluster that has a network of its own.
-const BASE_PORT: u16 = 27100;
 
 /// The ranges of ports on 127.0.0.1, which end below those that the system hands out. The first port of each marks it as taken.
 const RANGES: std::ops::Range<u16> = 20_000..27_000;

@@ -1,7 +1,7 @@
 //! A project's files, and their compiler.
 
 use conclave_config::ExitCode;
-use conclave_system::process::{Order, start_group, tell};
+use conclave_system::process::{Signal, send, start_group};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -122,7 +122,7 @@ async fn compile(mut command: Command) -> Result<String, Failure> {
 impl Drop for Group {
     fn drop(&mut self) {
         // This fails only if all of them have ended.
-        let _ = self.0.map(|leader| tell(leader, Order::KillGroup));
+        let _ = self.0.map(|leader| send(leader, Signal::KillGroup));
     }
 }
 
