@@ -1,20 +1,20 @@
 //! The watchdog of a system that cannot list a job's processes, such as macOS. It runs beside the command, and kills that and its
 //! process group if `conclave` dies or misses its deadline.
 //!
-//! Its standard input brings little-endian numbers of 8 bytes: first the command's id, then deadlines as the
-//! [`watchdog`](super::watchdog) gets them.
+//! Its standard input brings the [`deadlines`](super::deadlines), and before them the command's id in the same form.
 
 use conclave_client_lib::for_cli::{since_boot, sleep_while};
 use conclave_system::process::start_group;
 use conclave_system::signals::{Hangups, Interrupts};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
-use std::fs::File;
-use std::io::{self, Write as _};
+use std::io;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::unix::pipe;
+
+use super::deadlines::Deadlines;
 
 /// The name under which this program is such a watchdog.
 pub(super) const NAME: &str = "group-watchdog";
@@ -22,33 +22,22 @@ pub(super) const NAME: &str = "group-watchdog";
 /// The process. Dropping this ends it, and leaves the command alone.
 pub(super) struct GroupWatchdog {
     process: Child,
-    input: File,
+    pub(super) deadlines: Deadlines,
 }
 
 impl GroupWatchdog {
     /// Starts the process, which waits for [`Self::aim`].
     pub(super) fn start() -> io::Result<Self> {
-        let (theirs, ours) = io::pipe()?;
-        let input = pipe::Sender::from_owned_fd(ours.into())?.into_nonblocking_fd()?.into();
+        let (deadlines, theirs) = Deadlines::new()?;
         let mut command = Command::new(std::env::current_exe()?);
         command.arg0(NAME).stdin(theirs).stdout(Stdio::null()).stderr(Stdio::null());
-        Ok(Self { process: start_group(&mut command)?, input })
+        Ok(Self { process: start_group(&mut command)?, deadlines })
     }
 
     /// Names the command, and its first deadline.
     pub(super) fn aim(&self, command: Pid, deadline: Option<Duration>) {
-        self.send(command.as_raw_pid().unsigned_abs().into());
-        self.set_deadline(deadline.unwrap_or(Duration::MAX));
-    }
-
-    /// Sets the time since the machine's boot at which the command is killed.
-    pub(super) fn set_deadline(&self, deadline: Duration) {
-        self.send(u64::try_from(deadline.as_millis()).unwrap_or(u64::MAX));
-    }
-
-    fn send(&self, number: u64) {
-        // This fails only if the watchdog has ended, or has been paused for thousands of renewals.
-        let _ = (&self.input).write_all(&number.to_le_bytes());
+        self.deadlines.send(command.as_raw_pid().unsigned_abs().into());
+        self.deadlines.set(deadline.unwrap_or(Duration::MAX));
     }
 }
 

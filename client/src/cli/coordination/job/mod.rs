@@ -14,6 +14,7 @@
 //! Only Linux has subreapers and `/proc`. Elsewhere a job is its command's process group, and has a [`group_watchdog`].
 
 mod backstop;
+mod deadlines;
 mod group_watchdog;
 mod processes;
 pub(crate) mod watchdog;
@@ -79,9 +80,10 @@ impl Job {
         let program = PathBuf::from(command.get_program());
         // A process that starts before the watchdog is not part of the job.
         let backstop = Backstop::start();
-        let group_watchdog = if Watchdog::is_available() { None } else { Watchdog::substitute() };
+        let has_watchdog = Watchdog::is_available();
+        let group_watchdog = if has_watchdog { None } else { Watchdog::substitute() };
         let deadline = options.deadline.map(|deadline| deadline + GRACE);
-        let (child, watchdog) = spawn(command, Options { deadline, ..options })
+        let (child, watchdog) = spawn(command, Options { deadline, ..options }, has_watchdog)
             .map_err(|error| Failure::file("run", &program, &error))?;
         group_watchdog.iter().for_each(|it| it.aim(child, deadline));
         let tree = if watchdog.is_some() { Tree::after(child) } else { Tree::Of(child) };
@@ -159,8 +161,8 @@ impl Job {
 
     /// Lets the watchdog kill the job [`GRACE`] after this time since the machine's boot.
     fn set_deadline(&self, deadline: Duration) {
-        self.watchdog.iter().for_each(|it| it.set_deadline(deadline + GRACE));
-        self.group_watchdog.iter().for_each(|it| it.set_deadline(deadline + GRACE));
+        self.watchdog.iter().for_each(|it| it.deadlines.set(deadline + GRACE));
+        self.group_watchdog.iter().for_each(|it| it.deadlines.set(deadline + GRACE));
     }
 
     /// Passes a signal on to all processes but those that got it from the terminal, as we did, or will get it from a
@@ -247,9 +249,13 @@ fn signal_of(interrupt: Interrupt) -> Signal {
     }
 }
 
-fn spawn(mut command: Command, options: Options) -> io::Result<(Pid, Option<Watchdog>)> {
+fn spawn(
+    mut command: Command,
+    options: Options,
+    has_watchdog: bool,
+) -> io::Result<(Pid, Option<Watchdog>)> {
     let Options { input, uses_terminal, deadline } = options;
-    if Watchdog::is_available() {
+    if has_watchdog {
         let (child, watchdog) = Watchdog::start(&command, input, uses_terminal, deadline)?;
         return Ok((child, Some(watchdog)));
     }

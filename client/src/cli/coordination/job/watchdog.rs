@@ -1,13 +1,9 @@
 //! The process between `conclave` and a command, which kills the job if `conclave` dies or misses its deadline.
 //!
 //! It is this program under another name, so that `killall conclave` spares it. The standard streams belong to the
-//! command, so it opens two pipes of its parent through `/proc`. Each message is a little-endian number, of 8
-//! bytes for a deadline and of 4 for a report:
-//!
-//! | pipe      | messages                                                                                      |
-//! |-----------|-----------------------------------------------------------------------------------------------|
-//! | deadlines | milliseconds since the machine's boot. The pipe ends when `conclave` does, however it ends    |
-//! | reports   | 0 once the command runs, or the number of the error that prevented it; then its wait status   |
+//! command, so it opens two pipes of its parent through `/proc`. One brings the [`deadlines`](super::deadlines). The other
+//! takes its reports, each a little-endian number of 4 bytes: first 0 once the command runs, or the number of the error that
+//! prevented it; then the command's wait status.
 
 use conclave_client_lib::for_cli::{since_boot, sleep_while};
 use conclave_system::process::adopt_orphans;
@@ -26,6 +22,7 @@ use tokio::io::AsyncReadExt as _;
 use tokio::net::unix::pipe;
 use tokio::signal::unix::{SignalKind, signal};
 
+use super::deadlines::Deadlines;
 use super::group_watchdog::{self, GroupWatchdog};
 use super::processes::{self, Tree};
 use crate::cli::output::warn;
@@ -66,7 +63,7 @@ pub fn enable_watchdog() {
 
 /// The ends of the pipes that `conclave` has.
 pub(super) struct Watchdog {
-    deadlines: File,
+    pub(super) deadlines: Deadlines,
     reports: pipe::Receiver,
 }
 
@@ -80,10 +77,10 @@ impl Watchdog {
     pub(super) fn substitute() -> Option<GroupWatchdog> {
         static WARNING: Once = Once::new();
         let started = IS_ENABLED.load(Ordering::Relaxed).then(GroupWatchdog::start);
-        let warning = match started {
-            None => "this program has no watchdog, so the command",
-            Some(Err(_)) => "/proc is not mounted, so the command",
-            Some(Ok(_)) => "the command's children cannot be tracked here, so some",
+        let warning = match &started {
+            None => "this program has no watchdog, so the command".to_owned(),
+            Some(Err(error)) => format!("cannot start a watchdog: {error}; the command"),
+            Some(Ok(_)) => "the command's children cannot be tracked here, so some".to_owned(),
         };
         WARNING.call_once(|| warn(&format!("{warning} may outlive this process")));
         started?.ok()
@@ -97,13 +94,13 @@ impl Watchdog {
         deadline: Option<Duration>,
     ) -> io::Result<(Pid, Self)> {
         adopt_orphans()?;
-        let ((their_deadlines, deadlines), (mut reports, their_reports)) =
-            (io::pipe()?, io::pipe()?);
+        let (deadlines, their_deadlines) = Deadlines::new()?;
+        deadlines.set(deadline.unwrap_or(Duration::MAX));
+        let (mut reports, their_reports) = io::pipe()?;
         let this = Self {
-            deadlines: pipe::Sender::from_owned_fd(deadlines.into())?.into_nonblocking_fd()?.into(),
+            deadlines,
             reports: pipe::Receiver::from_owned_fd(reports.try_clone()?.into())?,
         };
-        this.set_deadline(deadline.unwrap_or(Duration::MAX));
         // This path stays valid when an upgrade replaces the program's file.
         let mut watchdog = Command::new("/proc/self/exe");
         watchdog.arg0(NAME).args([path_of(&their_deadlines), path_of(&their_reports)]);
@@ -133,13 +130,6 @@ impl Watchdog {
             Tree::after(id).kill();
             return child.wait().and(Err(error));
         }
-    }
-
-    /// Sets the time since the machine's boot at which the job is killed.
-    pub(super) fn set_deadline(&self, deadline: Duration) {
-        let deadline_ms = u64::try_from(deadline.as_millis()).unwrap_or(u64::MAX);
-        // This fails only if the watchdog has ended, or has been paused for thousands of renewals.
-        let _ = (&self.deadlines).write_all(&deadline_ms.to_le_bytes());
     }
 
     /// Waits for the status of the command. Cancel safe, since a pipe never splits so short a message.
