@@ -6,7 +6,8 @@ use conclave_consensus::common::outcome::State;
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::applications::{Advice, DryRun, Inquiry};
 use conclave_consensus::execution::kv;
-use std::time::Instant;
+use std::time::{Duration, Instant};
+use tokio::time::sleep;
 
 use crate::applications::ApplicationError;
 use crate::call_failure::CallFailure;
@@ -14,8 +15,21 @@ use crate::client::Client;
 use crate::clock::now;
 use crate::error::ClientError;
 
-/// Replicas at different heights disagree if the rows that a run reads have changed in between. Calls have no such problem.
-const ATTEMPTS_MAX: usize = 8;
+/// Replicas at different heights disagree if the rows that a run reads have changed in between, so an inquiry is repeated. This many
+/// attempts follow each other at once, and the later ones after a pause.
+const QUICK_ATTEMPTS: usize = 8;
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
+
+/// The longest wait for the status by which a client counts the replicas that it reaches.
+const COUNT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The result of an inquiry in a cluster that works.
+pub(crate) enum Inquired {
+    /// The linearizable reply of a quorum.
+    Agreed(State),
+    /// No quorum gave the same reply, and the client reaches so many replicas.
+    NoQuorum { reached: usize },
+}
 
 impl Client {
     /// Runs a call or a query on the current rows without changing anything. With [`Input::Setup`] and an owner's key, it tries a
@@ -56,51 +70,70 @@ impl Client {
         }
         let (application, json) = (application.to_owned(), json.into_owned());
         let inquiry = Inquiry::DryRun { application, input, json, time: now() };
-        if let Some(state) = self.inquire_of_quorum(&inquiry).await? {
-            if let Ok(kv::Answer::Refused(refusal)) = kv::Answer::decode(&state.answer) {
-                return Err(ClientError::Refused(refusal));
-            }
-            let Advice::DryRun(mut result) = Advice::decode(&state.answer) else {
-                let why = if input == Input::Setup {
-                    "this key is not authorized to configure; it takes the key of an owner, whose home you give with --home"
-                } else {
-                    "an owner's key cannot call or query; give a client's home with --home"
-                };
-                return Err(ClientError::Invalid(why.to_owned()));
-            };
-            if let Some(warning) = warning.filter(|_| result.reply.is_ok()) {
-                result.remark = warning;
-            }
-            return Ok(result);
-        }
-        let why = if called.elapsed() >= self.timeout() / 2 {
-            "the replicas did not agree on the dry run within half of the timeout; try again with a longer one"
-        } else {
-            "the replicas do not agree on the dry run, because its rows keep changing; try again"
+        let state = match self.inquire_of_quorum(&inquiry).await? {
+            Inquired::Agreed(state) => state,
+            Inquired::NoQuorum { reached } => return Err(self.dry_run_lacks_quorum(reached)),
         };
-        Err(ClientError::Answer(why.to_owned()))
+        if let Ok(kv::Answer::Refused(refusal)) = kv::Answer::decode(&state.answer) {
+            return Err(ClientError::Refused(refusal));
+        }
+        let Advice::DryRun(mut result) = Advice::decode(&state.answer) else {
+            let why = if input == Input::Setup {
+                "this key is not authorized to configure; it takes the key of an owner, whose home you give with --home"
+            } else {
+                "an owner's key cannot call or query; give a client's home with --home"
+            };
+            return Err(ClientError::Invalid(why.to_owned()));
+        };
+        if let Some(warning) = warning.filter(|_| result.reply.is_ok()) {
+            result.remark = warning;
+        }
+        Ok(result)
     }
 
-    /// A linearizable reply to an inquiry; `None` if a quorum is reachable and does not agree.
+    fn dry_run_lacks_quorum(&self, answered: usize) -> ClientError {
+        let sizes = self.epochs().members().sizes();
+        let (of, needed) = (sizes.n(), sizes.quorum());
+        if answered < needed {
+            let why =
+                "\n  a dry run needs more replicas than a call; run `conclave doctor`".to_owned();
+            return ClientError::Unreachable { answered, of, needed, unknown: false, why };
+        }
+        let why = "the replicas did not agree on the dry run within half of the timeout, probably because its rows keep changing; \
+            try again with a longer one";
+        ClientError::Answer(why.to_owned())
+    }
+
+    /// Repeats an inquiry until a quorum agrees, for up to half of the timeout. The cluster may work while this client is connected
+    /// to fewer than a quorum.
     pub(crate) async fn inquire_of_quorum(
         &self,
         inquiry: &Inquiry,
-    ) -> Result<Option<State>, ClientError> {
+    ) -> Result<Inquired, ClientError> {
         let (operations, called) = (inquiry.encode(), Instant::now());
         self.check_size(&operations).await.map_err(ClientError::Refused)?;
-        for _ in 0..ATTEMPTS_MAX {
+        for attempt in 1.. {
             let read = self.read_unordered(operations.clone(), Consistency::Linearizable, called);
             if let Some(state) = read.await? {
-                return Ok(Some(state));
+                return Ok(Inquired::Agreed(state));
             }
+            if attempt < QUICK_ATTEMPTS {
+                continue;
+            }
+            if called.elapsed() >= self.timeout() / 2 || !self.has_version_4().await {
+                break;
+            }
+            sleep(RETRY_PAUSE).await;
         }
-        // If replicas are missing, this names them.
+        // If the cluster does not work, this names the replicas that are missing.
         let rest = self.clone().with_timeout(self.timeout().saturating_sub(called.elapsed()));
         if let Err(CallFailure::Client(error)) = rest.barrier().await {
-            Err(error)
-        } else {
-            Ok(None)
+            return Err(error);
         }
+        let rows = self.status_from_afar(COUNT_TIMEOUT).await?;
+        Ok(Inquired::NoQuorum {
+            reached: rows.iter().filter(|it| it.replica.status.is_ok()).count(),
+        })
     }
 
     /// Whether the cluster is known to have version 4. A new client waits a moment to hear of it.

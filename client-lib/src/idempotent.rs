@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep};
 use crate::applications::{ApplicationError, Replied};
 use crate::browse::{BrowseError, Browser, Mark};
 use crate::client::Client;
+use crate::dry_run::Inquired;
 use crate::error::ClientError;
 use crate::governing::GovernError;
 
@@ -184,7 +185,12 @@ impl Client {
     ) -> Result<Option<RequestPosition>, ClientError> {
         let inquiry =
             Inquiry::KeyedCall { application: application.to_owned(), key: key.to_owned() };
-        let why = match self.look_up_at_quorum(&inquiry).await? {
+        let advice = match self.inquire_of_quorum(&inquiry).await? {
+            Inquired::Agreed(state) => Some(Advice::decode(&state.answer)),
+            Inquired::NoQuorum { .. } if !self.has_version_4().await => None,
+            Inquired::NoQuorum { reached } => return Err(self.lookup_lacks_quorum(reached)),
+        };
+        let why = match advice {
             Some(Advice::KeyedCall(first)) => return Ok(first),
             _ if self.entry_of(self.key()).await?.is_none() => {
                 "a call is looked up with a client's key, and not with an owner's"
@@ -194,22 +200,11 @@ impl Client {
         Err(ClientError::Invalid(why.to_owned()))
     }
 
-    /// The reply of a quorum; `None` if the cluster is too old to give any. The cluster may work while this client is connected to
-    /// fewer than a quorum, and that says nothing about the replicas' release.
-    async fn look_up_at_quorum(&self, inquiry: &Inquiry) -> Result<Option<Advice>, ClientError> {
-        let began = Instant::now();
-        while began.elapsed() < self.timeout() / 2 {
-            match self.inquire_of_quorum(inquiry).await? {
-                Some(state) => return Ok(Some(Advice::decode(&state.answer))),
-                None if !self.has_version_4().await => return Ok(None),
-                None => sleep(RETRY_PAUSE).await,
-            }
-        }
-        // So many have answered the ordered request by which `inquire_of_quorum` tries the cluster.
+    fn lookup_lacks_quorum(&self, answered: usize) -> ClientError {
         let sizes = self.epochs().members().sizes();
-        let (answered, of, needed) = (sizes.f_plus_one(), sizes.n(), sizes.quorum());
+        let (of, needed) = (sizes.n(), sizes.quorum());
         let why = "\n  no quorum agrees on whether the call has run; try again, and if it stays so, run `conclave doctor`";
-        Err(ClientError::Unreachable { answered, of, needed, unknown: true, why: why.to_owned() })
+        ClientError::Unreachable { answered, of, needed, unknown: true, why: why.to_owned() }
     }
 
     async fn earlier_call(&self, position: RequestPosition) -> Option<EarlierCall> {

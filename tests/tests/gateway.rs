@@ -117,7 +117,7 @@ fn a_lookup_runs_nothing_and_calls_no_outcome_final_that_is_not() {
     );
     cluster.owner(0, &["lookup", "bank", "--idempotency-key", "a b"]).exits(3).says(&["owner"]);
 
-    // Two replicas answer an ordered request, but a lookup needs three.
+    // Two replicas answer an ordered request, but a lookup and a dry run need three.
     let silent = UdpSocket::bind("127.0.0.1:0").expect("a free port");
     let nowhere = silent.local_addr().expect("a bound socket");
     let file = cluster.client_home(0).join("client.toml");
@@ -125,7 +125,9 @@ fn a_lookup_runs_nothing_and_calls_no_outcome_final_that_is_not() {
     fs::write(file, format!("{text}\n[addresses]\n2 = \"{nowhere}\"\n3 = \"{nowhere}\"\n"))
         .expect("our own file");
     let arguments = ["lookup", "bank", "--idempotency-key", "a b", "--timeout", "10s"];
-    cluster.conclave(0, &arguments).exits(2).says(&["no quorum agrees"]);
+    cluster.conclave(0, &arguments).exits(2).says(&["2 of 4 replied", "no quorum agrees"]);
+    let arguments = ["call", "bank", PAY, "--dry-run", "--timeout", "10s"];
+    cluster.conclave(0, &arguments).exits(2).says(&["2 of 4 replied", "a dry run needs more"]);
 }
 
 #[test]
