@@ -129,6 +129,16 @@ fn a_file_that_holds_something_else_is_named_for_what_it_is_whatever_its_mode() 
 }
 
 #[test]
+fn a_key_file_in_utf_16_is_refused_with_the_remedy() {
+    let home = tempfile::tempdir().unwrap();
+    let text = "\u{feff}-----BEGIN PRIVATE KEY-----\r\n";
+    let path = home.path().join("key");
+    write(&path, Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes)), 0o600);
+    let error = SecretKey::read_pem(&path).unwrap_err().to_string();
+    assert!(error.contains("save it as UTF-8"), "{error}");
+}
+
+#[test]
 fn a_key_is_never_overwritten() {
     let home = tempfile::tempdir().unwrap();
     let path = home.path().join("node.pem");
