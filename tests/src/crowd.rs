@@ -44,10 +44,10 @@ fn answer(mut stream: TcpStream, replicas: u16) -> std::io::Result<()> {
     let (kind, body) = match path {
         "/events" => return send_pictures(stream, replicas),
         "/" => ("text/html", file("index.html")?),
-        "/page/style.css" => ("text/css", file("style.css")?),
         "/replay/block" => ("application/json", replay(replicas).to_string()),
         _ if path.starts_with("/chain/") => ("application/json", chain(replicas).to_string()),
         _ => match path.strip_prefix("/page/").filter(|name| !name.contains('/')) {
+            Some(name) if name.ends_with(".css") => ("text/css", file(name)?),
             Some(name) => ("text/javascript", file(name)?),
             None => ("application/json", json!({ "error": "this cluster is made up" }).to_string()),
         },
@@ -71,7 +71,7 @@ fn send_pictures(mut stream: TcpStream, replicas: u16) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Makes up a picture of a cluster under load, in which replica 9 is silent and the link between 4 and 17 is broken.
+/// Makes up a picture of a cluster under load, in which replica 9 is silent and the link between 1 and 4 is broken.
 /// Its height is the picture's number.
 fn picture(replicas: u16, number: u64) -> Value {
     let rows = (0..replicas).map(|id| {
@@ -80,7 +80,7 @@ fn picture(replicas: u16, number: u64) -> Value {
             "organization": format!("Cooperative Bank of the Southern Provinces {id}"),
             "state": if id == SILENT { "silent" } else { "voting" },
             "role": if id == 0 { "primary" } else { "backup" },
-            "unlinked": if [4, 17].contains(&id) { vec![21 - id] } else { Vec::new() },
+            "unlinked": if [1, 4].contains(&id) { vec![5 - id] } else { Vec::new() },
             "accusers": 0,
             "writes": 40 * number + number % 3,
         })
@@ -91,7 +91,7 @@ fn picture(replicas: u16, number: u64) -> Value {
         "proves": true,
         "quorum": 2 * replicas / 3 + 1,
         "enough": (replicas - 1) / 3 + 1,
-        "voting": replicas - 1,
+        "voting": replicas - u16::from(replicas > SILENT),
         "takes_writes": true,
         "primary": 0,
         "view": 3,

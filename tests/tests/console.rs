@@ -45,13 +45,21 @@ fn the_modules_pass_the_checks_of_typescript() {
 #[test]
 fn a_write_is_replayed_with_play_step_and_scrub_and_stays_text() {
     let Some(browser) = Browser::start(1280, 720) else { return };
-    let cluster = Cluster::start();
+    let mut cluster = Cluster::start();
+    cluster.wait_ready();
+    cluster.conclave(0, &["put", "before/<b>", "the console"]).succeeds();
+    // The replicas forget the messages of that block.
+    cluster.nodes.iter_mut().for_each(|node| node.kill());
+    cluster.nodes.iter_mut().for_each(|node| node.start());
     cluster.wait_ready();
     let page = open(&cluster);
     browser.prefer(&[STILL]);
     browser.open(&page.url());
     browser.until_text("h1", "The ledger is writing: 4 of 4 vote, and 3 are needed.");
-    browser.until_text(".replay", "No block was written");
+    browser.until_text(".replay", "The last block");
+    browser.until_text(".last-block", "before/<b>");
+    browser.until_text(".last-block", "Signed by 3 of 4");
+    browser.until_text(".replay .mark", "Proven");
     assert!(!browser.text(".verdict").contains("Write something"));
     browser.inspect("idle");
 
@@ -231,6 +239,26 @@ fn a_page_with_31_replicas_stays_smooth() {
     let each = (browser.busy_seconds() - busy) / shown as f64;
     assert!(each < 0.05, "a picture takes {each} s");
     browser.inspect("crowd");
+}
+
+#[test]
+fn each_name_stands_at_its_replica_and_only_a_broken_link_is_drawn() {
+    let Some(browser) = Browser::start(1280, 720) else { return };
+    browser.prefer(&[STILL]);
+    // The distance from each replica's middle to the nearest edge of its name.
+    let farthest = "Math.max(...[...document.querySelectorAll('.node .shape')].map((shape, i) => {
+        const [node, name] = [shape, document.querySelector('.labels').children[i]].map(it => it.getBoundingClientRect());
+        const [x, y] = [node.x + node.width / 2, node.y + node.height / 2];
+        return Math.hypot(Math.max(name.left - x, x - name.right, 0), Math.max(name.top - y, y - name.bottom, 0));
+    }))";
+    for replicas in [3, 5, 6, 7, 16] {
+        browser.open(&crowd::serve(replicas));
+        browser.until_text(".labels", &format!("Provinces {}", replicas - 1));
+        browser.until_text(".side", "have signed");
+        assert_eq!(count(&browser, ".link:is(path)"), u64::from(replicas > 4), "{replicas}");
+        browser.inspect(&format!("members-{replicas}"));
+        assert!(browser.value(farthest).as_f64().is_some_and(|it| it < 30.0), "{replicas}");
+    }
 }
 
 #[test]

@@ -28,6 +28,7 @@ const FILES: &[(&str, &str)] = embed![
     "faults.js",
     "finale.js",
     "frame.js",
+    "last-block.js",
     "ledger-block.js",
     "ledger-history.js",
     "ledger-keys.js",

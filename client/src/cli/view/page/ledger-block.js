@@ -35,10 +35,7 @@ export function blockCard(onStep) {
     const done = block => {
       const pages = block.count > PAGE && h("p.row.pages", from > 0 && turn("Earlier ones", from - PAGE), from + PAGE < block.count && turn("Later ones", from + PAGE));
       fill(certainty, mark(block.mark));
-      fill(body, suspects(block.suspects), facts(block), signers(block), h(".part",
-        h("b", block.count === 0 ? "No transactions" : counted(block.count, "transaction")),
-        block.ends_epoch && h("p.soft.small", "This block ends an epoch: a replica rejoined, or the members changed."),
-        h("ol", block.transactions.map(it => transaction(it, block.height, it.index === index))), pages));
+      fill(body, suspects(block.suspects), facts(block, onStep), signers(block), transactions(block, index, pages));
       const current = body.querySelector("[aria-current]");
       body.scrollTop = current ? current.offsetTop + current.offsetHeight - body.clientHeight : 0;
       element.ariaBusy = null;
@@ -49,22 +46,32 @@ export function blockCard(onStep) {
     });
   }
 
-  function facts({ height, time_ms, hash: own, parent }) {
-    const fact = (name, value) => h(".row", h("dt.soft", name), h("dd.end", value));
-    const before = h("code", { title: parent }, hash(parent));
-    return h("dl.facts", fact("Ledger time", moment(time_ms)), fact("Hash", h("code", { title: own }, hash(own))),
-      height > 1 ? fact("Block before", h("button.link", { onclick: () => onStep(height - 1) }, before)) : fact("Genesis", before));
-  }
-
   return { element, say, show, isUsed: () => isUsed };
 }
 
-function signers({ signers: all, members }) {
+/** A block's time and hashes. `onStep` gets the height of the block before it, if the user wants that. */
+export function facts({ height, time_ms, hash: own, parent }, onStep) {
+  const fact = (name, value) => h(".row", h("dt.soft", name), h("dd.end", value));
+  const before = h("code", { title: parent }, hash(parent));
+  return h("dl.facts", fact("Ledger time", moment(time_ms)), fact("Hash", h("code", { title: own }, hash(own))),
+    height > 1 ? fact("Block before", h("button.link", { onclick: () => onStep(height - 1) }, before)) : fact("Genesis", before));
+}
+
+/** The organizations that have signed a block. */
+export function signers({ signers: all, members }) {
   if (all.length === 0) return h(".part.soft.small", "This block comes without signatures that the console can check.");
   const line = it => h("li.signer", icon("proven"), h("bdi.hand.cut", { title: it.organization }, it.organization), h("code.end.soft", `${it.signature.slice(0, 4)}…`));
   const names = all.length > LINES_MAX ? h("li.small", all.map((it, i) => [i > 0 && ", ", foreign(it.organization)])) : all.map(line);
   const enough = all.length < members && h("li.signer.none", `${capital(spelled(all.length))} signatures were enough.`);
   return h(".part", h("b", `Signed by ${all.length} of ${members}`), h("ul.signers", names, enough));
+}
+
+/** The transactions of a block, of which that at `index` stands out, and `more` below them. */
+export function transactions(block, index, more) {
+  return h(".part",
+    h("b", block.count === 0 ? "No transactions" : counted(block.count, "transaction")),
+    block.ends_epoch && h("p.soft.small", "This block ends an epoch: a replica rejoined, or the members changed."),
+    h("ol", block.transactions.map(it => transaction(it, block.height, it.index === index))), more);
 }
 
 function transaction({ index, call: called, operations, more, author: by }, height, isCurrent) {

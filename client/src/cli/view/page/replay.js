@@ -3,6 +3,7 @@
 import { call } from "./api.js";
 import { download, foreign, h, icon, onResize, redraw, svg } from "./dom.js";
 import { card } from "./frame.js";
+import { lastBlock } from "./last-block.js";
 import { protocol } from "./protocols.js";
 import { axis, sequence } from "./sequence.js";
 import { capital, cut, duration, millis, number, spelled } from "./words.js";
@@ -10,8 +11,11 @@ import { capital, cut, duration, millis, number, spelled } from "./words.js";
 /** The times that a replay takes at each of its speeds. */
 const LENGTHS_MS = [8000, 16_000, 4000];
 
-/** A larger cluster has thin lanes without names. */
-const NAMED_MAX = 7;
+/** A larger cluster has thin lanes, and a letter in place of each vote. */
+const WIDE_MAX = 7;
+
+/** In a larger cluster only the leader's lane has a name. */
+const NAMED_MAX = 16;
 
 /** The time between two questions for a replay while there is none. */
 const RETRY_MS = 1500;
@@ -27,10 +31,10 @@ export function replay(kinds) {
   const stepper = (name, symbol, by) => h("button.icon", { "aria-label": name, onclick: () => step(by) }, icon(symbol));
   const player = h(".player", names, area, side, caption, run, h(".scrub", scrub, ticks),
     h(".row.steps", stepper("Step back", "prev", -1), stepper("Step forward", "next", 1), speed));
-  const empty = h("p.empty");
+  const [empty, last] = [h("p.empty"), lastBlock()];
   const choices = kinds.map(it => h("button", { onclick: () => choose(it) }));
   const switcher = kinds.length > 1 && h(".switch", choices);
-  const { element, head } = card("replay", switcher, player, empty);
+  const { element, head } = card("replay", switcher, player, last.element, empty);
 
   let picture = null, kind = kinds[0], shown = null, write = null;
   let now = 1, frame = 0, length = 0, askedAt = -Infinity, questions = 0;
@@ -55,6 +59,7 @@ export function replay(kinds) {
     const question = ++questions;
     askedAt = Infinity;
     const found = await call(`replay/${kind}`).catch(() => null);
+    if (!found && kind === "block") await last.load(picture.height);
     askedAt = performance.now();
     if (question === questions) begin(found);
   }
@@ -111,14 +116,15 @@ export function replay(kinds) {
   function draw() {
     if (!picture) return;
     const words = protocol(picture.protocol);
-    const [title, note] = heading(kind, shown, write, words);
-    head(title, note, "reported", kinds.length > 1 ? "Reported" : "Arrows and times are reported");
+    const stored = kind === "block" && !shown && !write ? last.block() : null;
+    if (stored) head(stored.count > 0 ? "The last block with transactions" : "The last block", `block ${number(stored.height)}`, stored.mark);
+    else head(...heading(kind, shown, write, words), "reported", kinds.length > 1 ? "Reported" : "Arrows and times are reported");
     if (switcher) switcher.hidden = Boolean(picture.rotates);
     choices.forEach((choice, i) => {
       redraw(choice, words.leader, () => (kinds[i] === "block" ? "Latest block" : `Change of ${words.leader}`));
       choice.ariaPressed = String(kinds[i] === kind && !write);
     });
-    [player.hidden, empty.hidden] = [!shown, Boolean(shown)];
+    [player.hidden, last.element.hidden, empty.hidden] = [!shown, !stored, Boolean(shown ?? stored)];
     if (!shown) return redraw(empty, [kind, write?.height], () => absence(kind, write, words));
 
     const { scale, lanes, arrows } = shown;
@@ -145,6 +151,7 @@ export function replay(kinds) {
   return { element, show, showWrite };
 }
 
+/** @returns {[string, string]} The card's title, and the note beside it. */
 function heading(kind, shown, write, { leader, view }) {
   if (write) return ["Your write in slow motion", `${cut(write.key, 24)} = “${cut(write.value, 24)}”`];
   if (kind === "block") return ["One block in slow motion", shown && `block ${number(shown.height)}`];
@@ -153,7 +160,7 @@ function heading(kind, shown, write, { leader, view }) {
 
 function absence(kind, write, { leader }) {
   if (write) return [`Your write is in block ${number(write.height)}, but the replicas have no notes of its messages.`, write.receipt && receiptButton(write)];
-  return kind === "block" ? "No block was written since this page was opened." : `The replicas remember no change of ${leader} in this epoch.`;
+  return kind === "block" ? "No block is known yet." : `The replicas remember no change of ${leader} in this epoch.`;
 }
 
 const receiptButton = ({ height, receipt }) =>
@@ -172,6 +179,7 @@ function lanesOf({ arrows, primary, kind }, { replicas, protocol: name }) {
 
 function nameOf({ id, short, note, isAbsent }, count) {
   if (count > NAMED_MAX + 1) return h("li.thin", id !== null && !isAbsent && note && h("b", capital(note)), id === null && h("b", "You"));
+  if (count > WIDE_MAX + 1) return h(isAbsent ? "li.thin.soft" : "li.thin", h(note && !isAbsent ? "b.cut" : ".cut", { title: short }, foreign(short)));
   return h(isAbsent ? "li.soft" : "li", h("b.cut", { title: short }, foreign(short)), count <= 5 && note && h("span.soft", note));
 }
 
@@ -200,7 +208,7 @@ function sideOf(votes, { kind, lanes }, write, { quorum, enough, proves, protoco
     h("span.soft", count < quorum ? lacking : reached));
   const yours = write && h("li.yours", !write.receipt ? "There is no receipt." : isOver ? receiptButton(write) : [icon("file"), `A receipt takes ${enough} replies.`]);
   const replicas = lanes.filter(lane => lane.id !== null).map(lane => ({ ...lane, ...votes.find(vote => vote.id === lane.id) }));
-  if (replicas.length > NAMED_MAX) {
+  if (replicas.length > WIDE_MAX) {
     return [top, h("ol", yours, h("li.pips", replicas.map(it => h(it.voted ? "span" : "span.none", { title: it.short }, it.letter))))];
   }
   const row = ({ short, voted, signature, isAbsent }) => h("li", voted

@@ -1,13 +1,13 @@
-// The replicas and their links. Shape and badge tell a state as well as colour does.
+// The replicas with their names, and the links between them that are broken. Shape and badge tell a state as well as colour does.
 
 import { foreign, h, onResize, redraw, svg } from "./dom.js";
 import { card } from "./frame.js";
 import { protocol } from "./protocols.js";
 import { capital, duration, spelled } from "./words.js";
 
-/** In a larger cluster only broken links are drawn, and only replicas that stand out are listed. */
-const ALL_LINKS_MAX = 7;
-const LISTED_MAX = 4;
+/** The width of a name beside its replica, and the height of each of its lines. The style sheet has the same height. */
+const NAME_WIDTH = 118;
+const LINE = 16;
 
 const BADGES = { liar: "alert", primary: "crown", silent: "cross", cut: "cut", catching_up: "down", waiting: "wait" };
 
@@ -27,7 +27,7 @@ export function ring(controls) {
     const organizations = new Set(replicas.map(it => it.organization)).size;
     const noun = organizations === replicas.length ? "organization" : "replica";
     head(`${capital(spelled(replicas.length))} ${noun}${replicas.length > 1 ? "s" : ""}`, note, proves && primary !== null && !rotates ? "agreed" : "reported");
-    body.classList.toggle("corners", replicas.length === 4);
+    body.className = replicas.length === 4 ? "body corners" : "body oval";
     others.hidden = picture.followers.length === 0;
     redraw(others, picture.followers, () => [true, false].map(observes => followers(picture.followers, observes)));
     showLabels(labels, picture, controls);
@@ -37,8 +37,11 @@ export function ring(controls) {
   function draw() {
     const { clientWidth: width, clientHeight: height } = area;
     if (!width) return;
+    const count = picture.replicas.length;
+    const plan = count === 4 ? corners(width, height) : oval(count, width, height);
     const facts = picture.replicas.map(it => [it.letter, look(it, picture), it.state, it.unlinked]);
-    redraw(drawing, [width, height, facts], () => figure(picture, width, height));
+    redraw(drawing, [width, height, facts], () => figure(picture, plan));
+    if (count !== 4) placeLabels(labels, plan);
   }
 
   onResize(area, draw);
@@ -64,7 +67,7 @@ function words(replica, picture) {
   }
   if (replica.has_proof && !replica.lied) return "Evidence to explain";
   if (replica.accusers > 0 && !replica.lied) return "Accused of lying";
-  // The names of five to seven replicas leave the ring little space.
+  // Among many replicas, only those that stand out get words.
   if (picture.replicas.length > 4 && look(replica, picture) === "voting") return "";
   return {
     liar: replica.state === "cut" ? "Proven liar, cut off" : "Proven liar",
@@ -79,49 +82,88 @@ function words(replica, picture) {
 
 function showLabels(labels, picture, controls) {
   const { replicas } = picture;
-  const standsOut = it => look(it, picture) !== "voting" || it.accusers > 0;
-  const listed = replicas.length > ALL_LINKS_MAX ? replicas.filter(standsOut).slice(0, LISTED_MAX - 1) : replicas;
-  const rest = replicas.filter(it => !listed.includes(it));
-  redraw(labels, [listed.map(it => [it.id, it.name]), rest.length], () => [
-    listed.map(it => h("li", h("b.cut", { title: it.name }, replicas.length !== 4 && h("span.who", it.letter), foreign(it.name)), h("span.status.cut"), controls?.(it.id))),
-    rest.length > 0 && h("li", h("b", `${rest.length} others`), h("span.status.cut")),
-  ]);
-  const lines = listed.map(it => [look(it, picture), words(it, picture)]);
-  lines.push(["voting", `${rest.filter(it => it.state === "voting").length} of them vote`]);
+  redraw(labels, replicas.map(it => [it.id, it.name]), () =>
+    replicas.map(it => h("li", h("b.cut", { title: it.name }, foreign(it.name)), h("span.status.cut"), controls?.(it.id))));
   labels.querySelectorAll(".status").forEach((status, i) => {
-    status.dataset.look = lines[i][0];
-    redraw(status, lines[i], () => lines[i][1]);
+    const text = words(replicas[i], picture);
+    status.dataset.look = look(replicas[i], picture);
+    redraw(status, text, () => text);
   });
 }
 
-function figure(picture, width, height) {
-  const { replicas } = picture;
-  const count = replicas.length;
+/** The places of four replicas, whose labels the style sheet puts into the corners. */
+function corners(width, height) {
   const half = Math.min(width, height) / 2;
-  const size = count <= 4 ? Math.min(29, half * 0.24) : Math.min(19, half * 0.19, (Math.PI * half) / (count * 1.35));
-  const radius = count === 1 ? 0 : count === 4 ? Math.min(half - 4, (half - size - 8) * Math.SQRT2) : half - size - 8;
-  const start = count === 4 ? -0.75 * Math.PI : -0.5 * Math.PI;
-  const places = replicas.map((_, i) => {
-    const angle = start + (2 * Math.PI * i) / count;
-    return { x: width / 2 + radius * Math.cos(angle), y: height / 2 + radius * Math.sin(angle), angle };
+  const size = Math.min(29, half * 0.24);
+  const radius = Math.min(half - 4, (half - size - 8) * Math.SQRT2);
+  const middle = { x: width / 2, y: height / 2 };
+  const places = [-0.75, -0.25, 0.25, 0.75].map(it => it * Math.PI)
+    .map(angle => ({ x: middle.x + radius * Math.cos(angle), y: middle.y + radius * Math.sin(angle), angle, side: 0 }));
+  return { middle, across: radius, down: radius, size, places, lines: 2 };
+}
+
+/**
+ * The places of any other number, clockwise on an ellipse. They stand in rows of equal height, which leaves each name the same
+ * number of `lines` on its `side`. An odd number puts the first replica at the top, below its name.
+ */
+function oval(count, width, height) {
+  const [rows, first] = [Math.floor(count / 2), count % 2];
+  const top = first * (2 * LINE + 24);
+  const size = Math.min(20, (0.36 * (height - top)) / (rows + first / 2));
+  const across = width / 2 - Math.min(NAME_WIDTH, 0.28 * width) - size - 8;
+  const down = Math.min((height - top) / 2, Math.max(1.9 * across, 26 * rows));
+  const middle = { x: width / 2, y: (height + top) / 2 };
+  const pitch = (2 * down) / (rows + first / 2);
+  const place = (y, side) => {
+    const x = side * across * Math.sqrt(1 - (y / down) ** 2);
+    // The name is outside the ring, so the badge goes inside.
+    return { x: middle.x + x, y: middle.y + y, angle: side === 0 ? Math.PI / 4 : Math.PI / 2 + side * (Math.PI / 4), side };
+  };
+  const heights = Array.from({ length: rows }, (_, row) => pitch * (row + (1 + first) / 2) - down);
+  const places = [...(first ? [place(-down, 0)] : []), ...heights.map(y => place(y, 1)), ...heights.reverse().map(y => place(y, -1))];
+  return { middle, across, down, size, places, lines: Math.min(3, Math.floor(pitch / LINE)) };
+}
+
+/** Puts each name beside its replica. */
+function placeLabels(labels, { middle, size, places, lines }) {
+  labels.dataset.lines = lines;
+  places.forEach(({ x, y, side }, i) => {
+    const { style, dataset } = labels.children[i];
+    const [near, far] = [`${middle.x + Math.abs(x - middle.x) + size + 8}px`, "0"];
+    dataset.side = ["left", "top", "right"][side + 1];
+    [style.top, style.left, style.right] = [`${side === 0 ? y - size - 6 : y}px`, side > 0 ? near : far, side < 0 ? near : far];
   });
-  const links = [];
-  const isMany = count > ALL_LINKS_MAX;
-  if (isMany) links.push(svg("circle.link", { cx: width / 2, cy: height / 2, r: radius }));
-  replicas.forEach((one, i) => replicas.slice(i + 1).forEach((other, offset) => {
-    const j = i + 1 + offset;
+}
+
+function figure(picture, plan) {
+  const { replicas } = picture;
+  const { middle, across, down, size, places } = plan;
+  const nodes = replicas.map((it, i) => node(it, look(it, picture), places[i], size));
+  if (replicas.length === 4) return [allLinks(replicas, plan), nodes];
+  const outline = replicas.length > 1 && svg("ellipse.outline", { cx: middle.x, cy: middle.y, rx: across, ry: down });
+  return [outline, brokenLinks(replicas, plan), nodes];
+}
+
+/** Each two indices of a list, the lower one first. */
+const pairs = list => list.flatMap((_, j) => Array.from({ length: j }, (_, i) => [i, j]));
+
+/** Four replicas have few enough links to show them all. */
+function allLinks(replicas, { across, places }) {
+  return pairs(replicas).map(([i, j]) => {
+    const [one, other] = [replicas[i], replicas[j]];
     const isBroken = one.unlinked.includes(other.id) || one.state === "silent" || other.state === "silent";
-    // The badge of a replica that is silent or cut off says it all, and its 30 broken links would hide the others.
-    if (isMany && (!isBroken || [one, other].some(it => ["silent", "cut"].includes(it.state)))) return;
-    const [from, to] = i === 0 && j === count - 1 ? [places[j], places[i]] : [places[i], places[j]];
-    const way = offset === 0 || j - i === count - 1 ? `A${radius} ${radius} 0 0 1` : "L";
-    links.push(svg(isBroken ? "path.link.broken" : "path.link", { d: `M${from.x} ${from.y}${way} ${to.x} ${to.y}` }));
-  }));
-  const middle = isMany && [
-    svg("text.count", { x: width / 2, y: height / 2 + 4 }, `${picture.voting} of ${count}`),
-    svg("text.s.m", { x: width / 2, y: height / 2 + 24 }, "vote"),
-  ];
-  return [links, replicas.map((it, i) => node(it, look(it, picture), places[i], size)), middle];
+    const [from, to] = j - i === 3 ? [places[j], places[i]] : [places[i], places[j]];
+    const way = j - i === 2 ? "L" : `A${across} ${across} 0 0 1`;
+    return svg(isBroken ? "path.link.broken" : "path.link", { d: `M${from.x} ${from.y}${way} ${to.x} ${to.y}` });
+  });
+}
+
+/** The badge of a replica that is silent or cut off says it all, and its broken links would hide the others. */
+function brokenLinks(replicas, { middle, places }) {
+  const isAway = it => ["silent", "cut"].includes(it.state);
+  const broken = pairs(replicas).filter(([i, j]) => replicas[i].unlinked.includes(replicas[j].id) && !isAway(replicas[i]) && !isAway(replicas[j]));
+  // A straight line between neighbours would lie on the outline.
+  return broken.map(([i, j]) => svg("path.link.broken", { d: `M${places[i].x} ${places[i].y}Q${middle.x} ${middle.y} ${places[j].x} ${places[j].y}` }));
 }
 
 function node(replica, kind, { x, y, angle }, size) {
