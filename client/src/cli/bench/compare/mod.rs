@@ -30,9 +30,10 @@ use crate::cli::output::{Failure, Format, print, print_json, warn};
 use plan::{Protocols, replicas};
 use result::{Comparison, Decision, LoadShape, Side, Turn};
 
-/// The names of two files in the directory of `--out`: the raw figures, and the page.
+/// The names of the files in the directory of `--out`: the raw figures, the page, and its first plot.
 const FIGURES: &str = "comparison.json";
 const PAGE: &str = "index.html";
+const PLOT: &str = "latency.svg";
 
 /// Measures the protocols, shows the results, and writes them to the directory of `--out`.
 pub(super) async fn run(
@@ -197,7 +198,8 @@ fn document(comparison: &Comparison) -> serde_json::Value {
 fn write(out: &Path, comparison: &Comparison) -> Result<(), Failure> {
     let files =
         [(FIGURES, format!("{:#}\n", document(comparison))), (PAGE, page::html(comparison))];
-    for (name, text) in files {
+    for (name, text) in files.into_iter().chain(page::latency_file(comparison).map(|it| (PLOT, it)))
+    {
         let path = out.join(name);
         std::fs::write(&path, text).map_err(|error| Failure::file("write", &path, &error))?;
     }
@@ -232,5 +234,7 @@ mod tests {
         assert_eq!(figures["summary"][0]["ratio"]["median"], 2.0);
         assert_eq!(figures["comparison"]["turns"].as_array().unwrap().len(), 6);
         assert!(directory.path().join(PAGE).exists());
+        let plot = std::fs::read_to_string(directory.path().join(PLOT)).unwrap();
+        assert!(plot.starts_with("<svg xmlns") && plot.contains(">raft</tspan>"), "{plot}");
     }
 }

@@ -6,6 +6,8 @@
 
 mod plots;
 
+pub(super) use plots::latency_file;
+
 use conclave_client_lib::text::thousands;
 use std::collections::BTreeSet;
 use std::fmt::Write as _;

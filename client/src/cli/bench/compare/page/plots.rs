@@ -8,6 +8,9 @@ use crate::cli::bench::runner::chart::{Axis, Chart, SIDES, bars};
 use crate::cli::bench::runner::curve::{Point, curve};
 use crate::cli::bench::runner::statistics::{median_of, number};
 
+const LATENCY: &str =
+    "Latency of writes against their number per second, for more and more clients";
+
 /// A drawing with its title and its caption.
 pub(super) struct Plot {
     pub(super) title: &'static str,
@@ -34,8 +37,17 @@ fn bounds(values: impl Iterator<Item = f64> + Clone) -> (f64, f64) {
     (values.clone().fold(f64::INFINITY, f64::min), values.fold(0.0, f64::max))
 }
 
+/// The first plot as a file of its own, for a document or a slide.
+pub(in super::super) fn latency_file(comparison: &Comparison) -> Option<String> {
+    let mut chart = latency_chart(comparison)?;
+    for (side, class) in comparison.sides.iter().zip(SIDES) {
+        chart.name(class, &side.label);
+    }
+    Some(chart.file(LATENCY))
+}
+
 /// Latency against throughput.
-fn latency(comparison: &Comparison) -> Option<Plot> {
+fn latency_chart(comparison: &Comparison) -> Option<Chart> {
     let point = |&Step { clients, ops_per_second, p50_ms, p99_ms, .. }: &Step| Point {
         clients,
         ops_per_second,
@@ -43,10 +55,13 @@ fn latency(comparison: &Comparison) -> Option<Plot> {
         p99_ms,
     };
     let runs = |turns: Vec<&Turn>| turns.iter().flat_map(|turn| &turn.steps).map(point).collect();
-    let chart = curve(&by_side(comparison, runs))?;
+    curve(&by_side(comparison, runs))
+}
+
+fn latency(comparison: &Comparison) -> Option<Plot> {
     Some(Plot {
         title: "Throughput and latency",
-        svg: chart.finish("Latency of writes against their number per second, for more and more clients"),
+        svg: latency_chart(comparison)?.finish(LATENCY),
         caption: "Each dot is a number of clients that write at the same time. Thick lines are the median, \
                   thin ones the 99th percentile. Lower and further to the right is better."
             .to_owned(),
