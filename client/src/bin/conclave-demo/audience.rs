@@ -16,6 +16,9 @@ use super::traitor::PROGRAM;
 /// The longest wait for a replica that restarts as a traitor, or after it was one.
 const RESTART_MAX: Duration = Duration::from_secs(10);
 
+/// The longest wait for a cluster that the audience may have stopped. The buttons and the page must not hang with it.
+const PATIENCE: Duration = Duration::from_secs(20);
+
 /// The least time between two rejoins of one replica. An audience that wipes disks does not wait for the default of ten
 /// minutes.
 const REJOIN_INTERVAL_MS: u64 = 1_000;
@@ -41,7 +44,7 @@ impl Story {
         if open && let Err(no_browser) = page.open() {
             self.stage.say(&no_browser.message)?;
         }
-        let client = cluster.new_client(0)?;
+        let client = cluster.new_client(0)?.with_timeout(PATIENCE);
         let told = async {
             let told = async {
                 self.survive(&mut cluster).await?;
@@ -80,6 +83,7 @@ impl Audience {
                 self.repair(id).await?;
             }
         }
+        self.cluster.set_patience(PATIENCE);
         self.story.stage.last_step(slides::AUDIENCE);
         loop {
             self.story.stage.show(|board| {

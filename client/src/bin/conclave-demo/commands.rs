@@ -5,8 +5,9 @@ use conclave_client::cli::output::Failure;
 use conclave_config::ExitCode;
 use std::path::Path;
 use std::process::Output;
+use std::time::Instant;
 
-use super::story::{Story, wrong};
+use super::story::{PATIENCE, Story, wrong};
 
 impl Story {
     /// Lets the owner of the first of these replicas propose a motion, and those of the others approve it.
@@ -20,20 +21,32 @@ impl Story {
 
     /// Runs `conclave` with this home, and returns its output.
     pub(super) async fn conclave(&self, arguments: &[&str], home: &str) -> Result<String, Failure> {
-        let home = self.path(home);
-        succeeded(run(&self.client_binary(), &[arguments, &["--home", &home]].concat()).await?)
+        succeeded(self.run_conclave(arguments, home).await?)
     }
 
     /// Runs `conclave` for a write that the cluster must refuse, and returns the refusal.
     pub(super) async fn refused(&self, arguments: &[&str], home: &str) -> Result<String, Failure> {
-        let home = self.path(home);
-        let output = run(&self.client_binary(), &[arguments, &["--home", &home]].concat()).await?;
+        let output = self.run_conclave(arguments, home).await?;
         let said = String::from_utf8_lossy(&output.stderr).trim().to_owned();
         if output.status.code() != Some(ExitCode::Refused as i32) {
             return Err(wrong(format!("a forbidden write was not refused: {said}")));
         }
         // The rest is an address and the word "error", as if the demonstration had failed.
         Ok(said.rsplit(": ").next().unwrap_or_default().to_owned())
+    }
+
+    /// `propose` and `approve` do not vote on a change of members while a voter is slow to reply, so they may have to be repeated.
+    async fn run_conclave(&self, arguments: &[&str], home: &str) -> Result<Output, Failure> {
+        let (home, timeout) = (self.path(home), format!("{}s", PATIENCE.as_secs()));
+        let arguments = [arguments, &["--home", &home, "--timeout", &timeout]].concat();
+        let began = Instant::now();
+        loop {
+            let output = run(&self.client_binary(), &arguments).await?;
+            let is_too_early = output.status.code() == Some(ExitCode::Interrupted as i32);
+            if !is_too_early || began.elapsed() > PATIENCE {
+                return Ok(output);
+            }
+        }
     }
 
     pub(super) fn client_binary(&self) -> std::path::PathBuf {

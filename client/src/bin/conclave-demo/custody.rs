@@ -25,7 +25,7 @@ const THIEF: usize = 3;
 
 impl Story {
     /// Lets one owner propose the module, and all others approve it.
-    pub(super) async fn deploy(&mut self, cluster: &Cluster) -> Result<(), Failure> {
+    pub(super) async fn deploy(&mut self, cluster: &mut Cluster) -> Result<(), Failure> {
         self.stage
             .step(slides::DEPLOY, "The four owners vote the rules of custody into force")
             .await?;

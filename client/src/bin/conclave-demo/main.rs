@@ -40,23 +40,28 @@ fn main() -> std::process::ExitCode {
 }
 
 async fn tell(demo: Demo, node: PathBuf) -> Result<ExitCode, Failure> {
-    let directory = tempfile::Builder::new()
+    let mut directory = tempfile::Builder::new()
         .prefix("conclave-demo-")
         .tempdir()
         .map_err(|error| Failure::new(ExitCode::Io, format!("cannot make a directory: {error}")))?;
-    // Declared before the story and so dropped after it: the replicas must have ended before their directory is
-    // removed.
-    let (path, _removed_at_the_end) = if demo.keep {
-        (directory.keep(), None)
-    } else {
-        (PathBuf::from(directory.path()), Some(directory))
-    };
+    // The story is dropped first, so its replicas have ended before their directory is removed.
+    let path = directory.path().to_path_buf();
+    directory.disable_cleanup(demo.keep);
     let story = Story::new(&node, &path, demo.protocol, demo.fast);
     let told = if demo.view {
         story.show(demo.listen, std::io::stdout().is_terminal()).await
     } else {
         story.tell().await
     };
+    // Without a cluster there are no logs to keep.
+    if let Err(failure) = &told
+        && path.join("cluster").exists()
+    {
+        directory.disable_cleanup(true);
+        let message =
+            format!("{}\nthe replicas' logs are kept in {}", failure.message, path.display());
+        return Err(Failure::new(failure.code, message));
+    }
     if demo.keep {
         print(format!("the cluster's files are in {}\n", path.display()).as_bytes())?;
     }

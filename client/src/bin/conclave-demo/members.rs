@@ -53,11 +53,7 @@ impl Story {
         cluster.nodes[liar].retire();
         cluster.add_node().start()?;
         self.stage.waiting("it fetches the ledger as a learner, and then gets the vote");
-        self.conclave(
-            &["proposals", "--wait", "--timeout", "60s"],
-            &format!("client{}", honest[0]),
-        )
-        .await?;
+        self.conclave(&["proposals", "--wait"], &format!("client{}", honest[0])).await?;
         let took = started.elapsed();
         cluster.all_caught_up("the newcomer to vote").await?;
         tokio::time::sleep(LOAD_BEFORE).await;

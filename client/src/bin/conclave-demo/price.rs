@@ -12,7 +12,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use super::slides;
-use super::story::{ORGANIZATIONS, Story, count_written, wrong};
+use super::story::{ORGANIZATIONS, PATIENCE, Story, count_written, wrong};
 use super::traitor::PROGRAM;
 
 /// The time for which the load warms up, and the time for which it is then measured.
@@ -83,6 +83,7 @@ impl Story {
         };
         self.stage.waiting(&format!("{replicas} new replicas run {protocol}"));
         let mut cluster = Cluster::start(&self.binary, &directory, &shape)?;
+        cluster.set_patience(PATIENCE);
         cluster.all_caught_up("the new replicas to see each other").await?;
         let load = Writers::start(&cluster.clients[1], "load/");
         tokio::time::sleep(WARM_UP).await;

@@ -18,6 +18,9 @@ use super::traffic::Traffic;
 pub(super) const ORGANIZATIONS: [&str; 4] =
     ["Harbor Logistics", "Meridian Freight", "Nordsee Customs", "Atlas Marine Insurance"];
 
+/// The longest wait for anything. An overloaded machine should only make the story slower.
+pub(super) const PATIENCE: Duration = Duration::from_secs(300);
+
 /// The time for which the load runs before a replica is killed, and after.
 pub(super) const LOAD_BEFORE: Duration = Duration::from_millis(1000);
 pub(super) const LOAD_AFTER: Duration = Duration::from_millis(1500);
@@ -72,7 +75,9 @@ impl Story {
             receipts: true,
             rejoin_interval_ms,
         };
-        Cluster::make(&self.binary, &self.directory, &shape)
+        let mut cluster = Cluster::make(&self.binary, &self.directory, &shape)?;
+        cluster.set_patience(PATIENCE);
+        Ok(cluster)
     }
 
     /// Runs the steps in which the organizations use the cluster, it survives each fault that it promises to
@@ -142,7 +147,7 @@ impl Story {
             thousands(load.count() as u64)
         ))?;
         self.stage.waiting("the others wait for its proposal in vain");
-        let deadline = killed_at + Duration::from_secs(30);
+        let deadline = killed_at + PATIENCE;
         let before = load.count();
         while load.count() < before + 100 && Instant::now() < deadline {
             tokio::time::sleep(Duration::from_millis(20)).await;

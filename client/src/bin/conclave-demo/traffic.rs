@@ -14,6 +14,9 @@ const FIRST: u64 = 100;
 const SHIPMENTS: u64 = 4;
 const INTERVAL: Duration = Duration::from_millis(100);
 
+/// The time after which a write is given up, so that [`Traffic::pause`] returns although the cluster is stopped.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
 /// The versions of each shipment's key, with the number of the organization that writes each.
 const STAGES: [(usize, &str); 5] = [
     (0, "loaded in Felixstowe"),
@@ -61,8 +64,9 @@ async fn ship(clients: Arc<RwLock<Vec<Client>>>, first: u64) {
         for (organization, stage) in STAGES {
             ticks.tick().await;
             let clients = clients.read().await;
+            let client = clients[organization].clone().with_timeout(TIMEOUT);
             // The audience may have stopped the cluster, and the page shows that.
-            let _ = clients[organization].put(key.as_bytes(), stage.as_bytes()).await;
+            let _ = client.put(key.as_bytes(), stage.as_bytes()).await;
         }
     }
 }

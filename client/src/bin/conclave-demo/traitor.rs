@@ -1,14 +1,15 @@
 //! The step of the story in which the leading replica lies, and the others prove it by what it signed.
 
-use conclave_client::cli::for_demo::{Cluster, Writers, check_evidence, find_program, run_node};
+use conclave_client::cli::for_demo::{Cluster, Writers, check_evidence, find_program};
 use conclave_client::cli::output::Failure;
 use conclave_client::text::thousands;
 use conclave_config::genesis;
 use conclave_consensus::agreement::evidence::Proven;
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use super::commands::run;
 use super::custody::TAKER;
 use super::slides;
 use super::story::{LOAD_AFTER, ORGANIZATIONS, Story, count_written, leads_now, wrong};
@@ -16,9 +17,8 @@ use super::story::{LOAD_AFTER, ORGANIZATIONS, Story, count_written, leads_now, w
 /// The program of a replica that lies; it is installed with `conclave-node`.
 pub(super) const PROGRAM: &str = "conclave-traitor";
 
-/// The most attempts to transfer the lead to a traitor, and the pause after each.
-const TRIES: usize = 40;
-const TRY_PAUSE: Duration = Duration::from_millis(250);
+/// The pause after each transfer of the lead.
+const TRANSFER_PAUSE: Duration = Duration::from_millis(250);
 
 /// The replicas that must not be expelled: that of the organization whose client serves the page, and that of the
 /// shipment's holder.
@@ -119,19 +119,28 @@ impl Story {
         Ok(id)
     }
 
-    /// Lets this replica lead, as the leader's operator would. Where replicas propose in turn, its turn comes anyway.
+    /// Lets this replica lead, as the leaders' operators would. Where replicas propose in turn, its turn comes anyway.
     pub(super) async fn give_lead(&self, cluster: &mut Cluster, id: usize) -> Result<(), Failure> {
-        let mut refusal = Vec::new();
-        for _ in 0..TRIES {
+        let (began, mut refusal) = (Instant::now(), Vec::new());
+        while began.elapsed() < cluster.patience() {
             let leader = cluster.primary().await?;
             if leader == id || self.protocol.rotates() {
                 return Ok(());
             }
-            let (home, to) = (cluster.nodes[leader].home.to_string_lossy(), id.to_string());
-            // The leader refuses until it has heard that a restarted replica has caught up.
-            let transfer = ["transfer-leadership", "--home", &home, "--to", &to];
-            refusal = run_node(&cluster.binary, &transfer)?.stderr;
-            tokio::time::sleep(TRY_PAUSE).await;
+            let (home, count) = (cluster.nodes[leader].home.to_string_lossy(), cluster.nodes.len());
+            let mut turns = (1..count).map(|step| (leader + step) % count);
+            let next = turns.find(|it| cluster.nodes[*it].is_member()).unwrap_or(id);
+            // The leader refuses until it has heard that a restarted replica has caught up. It also refuses to skip members twice
+            // in ten minutes, which its successor may still do.
+            for to in [id, next] {
+                let transfer = ["transfer-leadership", "--home", &home, "--to", &to.to_string()];
+                let output = run(&cluster.binary, &transfer).await?;
+                if output.status.success() {
+                    break;
+                }
+                refusal = output.stderr;
+            }
+            tokio::time::sleep(TRANSFER_PAUSE).await;
         }
         let refusal = String::from_utf8_lossy(&refusal);
         Err(wrong(format!("the traitor does not come to lead: {}", refusal.trim())))

@@ -20,13 +20,13 @@ use crate::cli::output::{Failure, printable_start};
 use network::Network;
 use node::{Node, run_node};
 
-/// The longest wait for a change in the cluster, which usually takes seconds.
+/// By default, the longest wait for a change in the cluster, which usually takes seconds.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The interval at which the replicas are asked for their status while something is awaited.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
-/// The longest wait for the replicas' status. A live replica answers within milliseconds.
+/// The first wait for the replicas' status. A live replica answers within milliseconds, unless the machine is overloaded.
 const STATUS_TIME: Duration = Duration::from_millis(400);
 
 /// A replica that is at most this many blocks behind the highest one has caught up: under load it is always a little
@@ -100,6 +100,7 @@ pub struct Cluster {
     /// The path of the genesis file.
     pub genesis: PathBuf,
     receipts: bool,
+    patience: Option<Duration>,
     _network: Network,
 }
 
@@ -128,11 +129,23 @@ impl Cluster {
             binary: binary.into(),
             genesis: out.join("genesis.toml"),
             receipts: shape.receipts,
+            patience: None,
             _network: network,
         };
         let clients = (0..shape.clients).map(|id| cluster.new_client(id));
         cluster.clients = clients.collect::<Result<_, _>>()?;
         Ok(cluster)
+    }
+
+    /// Sets the longest wait for a change in the cluster, which is also the timeout of its clients.
+    pub fn set_patience(&mut self, patience: Duration) {
+        self.patience = Some(patience);
+        self.clients.iter_mut().for_each(|it| *it = it.clone().with_timeout(patience));
+    }
+
+    /// The longest wait for a change in the cluster.
+    pub fn patience(&self) -> Duration {
+        self.patience.unwrap_or(PATIENCE)
     }
 
     /// Adds the replica with the next number, whose home has been made beside the others. It does not run yet.
@@ -145,16 +158,21 @@ impl Cluster {
     /// Another client with the home of client `id`. It does not know yet which replica leads.
     pub fn new_client(&self, id: usize) -> Result<Client, Failure> {
         let home = ClientHome::load(self.genesis.with_file_name(format!("client{id}")))?;
-        Ok(if self.receipts {
+        let client = if self.receipts {
             Client::connect(home)?
         } else {
             Client::connect_without_receipts(home)?
-        })
+        };
+        Ok(self.patience.into_iter().fold(client, Client::with_timeout))
     }
 
     /// The current status of each replica, by its number; `None` if it does not answer.
     pub async fn status(&self) -> Result<Vec<Option<NodeStatus>>, Failure> {
-        let rows = self.clients[0].status(STATUS_TIME).await?;
+        self.status_within(STATUS_TIME).await
+    }
+
+    async fn status_within(&self, time: Duration) -> Result<Vec<Option<NodeStatus>>, Failure> {
+        let rows = self.clients[0].status(time).await?;
         let of = |id: usize| {
             let row = rows.iter().find(|row| usize::from(row.member.id.0) == id)?;
             row.status.as_deref().ok().cloned()
@@ -168,29 +186,32 @@ impl Cluster {
         what: &str,
         mut found: impl FnMut(&[Option<NodeStatus>]) -> Option<T>,
     ) -> Result<T, Failure> {
-        let deadline = Instant::now() + PATIENCE;
+        let began = Instant::now();
         loop {
-            let status = self.status().await?;
+            let status = self.status_within(STATUS_TIME + began.elapsed() / 10).await?;
             if let Some(answer) = found(&status) {
                 return Ok(answer);
             }
-            if let Some(dead) =
-                self.nodes.iter_mut().find_map(|node| node.is_dead().then_some(&*node))
-            {
-                return Err(dead.failed(&format!("ended by itself while waiting for {what}")));
-            }
-            if Instant::now() > deadline {
+            self.require_running(what)?;
+            if began.elapsed() > self.patience() {
                 let seen: Vec<String> = status.iter().map(summary).collect();
                 return Err(Failure::new(
                     ExitCode::Interrupted,
                     format!(
                         "waited {} s for {what}; replicas: {}",
-                        PATIENCE.as_secs(),
+                        self.patience().as_secs(),
                         seen.join("; ")
                     ),
                 ));
             }
             tokio::time::sleep(LOOK_EVERY).await;
+        }
+    }
+
+    fn require_running(&mut self, awaited: &str) -> Result<(), Failure> {
+        match self.nodes.iter_mut().find_map(|node| node.is_dead().then_some(&*node)) {
+            Some(dead) => Err(dead.failed(&format!("ended by itself while waiting for {awaited}"))),
+            None => Ok(()),
         }
     }
 
@@ -213,8 +234,8 @@ impl Cluster {
     }
 
     /// Waits until a new cluster has switched its version and named its owners, which it does in its first seconds.
-    pub async fn until_owners_can_deploy(&self) -> Result<(), Failure> {
-        let deadline = Instant::now() + PATIENCE;
+    pub async fn until_owners_can_deploy(&mut self) -> Result<(), Failure> {
+        let deadline = Instant::now() + self.patience();
         while Instant::now() < deadline {
             if let Ok(it) = self.clients[0].overview().await
                 && it.configuration.has(ClusterVersion::NEWEST)
@@ -226,6 +247,7 @@ impl Cluster {
             {
                 return Ok(());
             }
+            self.require_running("the owners")?;
             tokio::time::sleep(LOOK_EVERY).await;
         }
         Err(Failure::new(

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use super::process::{Process, isolated, log_to};
 use crate::cli::output::Failure;
 
-/// The longest wait for a replica to stop. It flushes its ledger, which takes far less.
-const STOP_TIME: Duration = Duration::from_secs(20);
+/// The longest wait for a replica to stop. It flushes its ledger, which is slow only on an overloaded machine.
+const STOP_TIME: Duration = Duration::from_secs(120);
 
 /// Refuses a command that runs `conclave-node` on a system without that program.
 pub(in crate::cli) fn require_replicas() -> Result<(), Failure> {
