@@ -234,6 +234,24 @@ fn a_diverged_ledger_sets_its_blocks_aside_and_executes_nothing_until_installed(
 }
 
 #[test]
+fn a_job_from_before_a_divergence_stays_void_when_its_block_is_executed_again() {
+    let (source, other) = served(4);
+    let certificate = other.tip().unwrap().stable.unwrap();
+    let (storage, mut executor) = served(4);
+    let execute = |executor: &mut Ledger| -> Vec<_> {
+        (5..=12).filter_map(|it| run(executor, block(it, it, Vec::new())).checkpoint).collect()
+    };
+    let old = execute(&mut executor);
+    executor.set_aside(&certificate).unwrap();
+    assert_eq!(old[0].run(&*storage).unwrap(), None);
+    assert!(install(&mut executor, &source, &certificate));
+    let new = execute(&mut executor);
+    assert_eq!(old[1].run(&*storage).unwrap(), None, "it is ahead of the new jobs in their queue");
+    let done = new.iter().map(|job| job.run(&*storage).unwrap().unwrap().height.0);
+    assert_eq!(Vec::from_iter(done), [8, 12]);
+}
+
+#[test]
 fn updating_the_trie_to_the_tip_does_not_change_the_next_checkpoint() {
     let (plain, mut executor) = served(6);
     let (storage, mut folded) = served(6);

@@ -90,6 +90,7 @@ use fetching::Fetching;
 use leases::LeaseChanges;
 use std::cell::OnceCell;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 pub use crate::execution::ledger::{CheckpointJob, LedgerHandle, Lookup, StateAt};
 pub use open::OpenError;
@@ -161,6 +162,8 @@ pub struct Executor<S, M> {
     changelog: Log,
     lease_changes: LeaseChanges,
     trie: TrieLock,
+    /// The flag of all checkpoint jobs since blocks were last set aside. It changes only under the trie's lock.
+    is_set_aside: Arc<AtomicBool>,
     /// The certified state from which this ledger was found to differ. Nothing is executed until it is installed.
     diverged: Option<CheckpointCertificate>,
     fetching: Fetching,
@@ -250,7 +253,12 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
     }
 
     fn job(&self, pending: PendingCheckpoint, state: Option<Arc<dyn Snapshot>>) -> CheckpointJob {
-        CheckpointJob { pending, lock: self.trie.clone(), state }
+        CheckpointJob {
+            pending,
+            lock: self.trie.clone(),
+            is_set_aside: self.is_set_aside.clone(),
+            state,
+        }
     }
 
     /// The answer to a request that was executed before; see [`LedgerHandle::lookup`]. `None` also if this ledger has

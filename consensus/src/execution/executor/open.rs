@@ -101,6 +101,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
             changelog: Log::open(&*storage)?,
             lease_changes: LeaseChanges::default(),
             trie: TrieLock::default(),
+            is_set_aside: Arc::default(),
             diverged,
             fetching: Fetching::default(),
             broken: false,

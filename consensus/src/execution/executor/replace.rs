@@ -16,6 +16,7 @@ use crate::execution::sessions::SessionTable;
 use crate::execution::state_machine::StateMachine;
 use crate::execution::storage::{Durability, Storage, StorageError, Table, WriteBatch};
 use conclave_crypto::reached;
+use std::sync::atomic::Ordering;
 
 /// A key above every key that consists of heights.
 const END: [u8; 64] = [u8::MAX; 64];
@@ -30,6 +31,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
     pub fn set_aside(&mut self, certificate: &CheckpointCertificate) -> Result<(), StorageError> {
         let lock = self.trie.clone();
         let _trie = lock.lock();
+        std::mem::take(&mut self.is_set_aside).store(true, Ordering::Relaxed);
         let target = &certificate.checkpoint;
         let same = |header: &BlockHeader| header.hash() == target.header;
         let good = match ledger::header(&*self.storage, target.height)?.filter(same) {

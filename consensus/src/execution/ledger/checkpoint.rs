@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::ops::ControlFlow;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Tests and the simulator have few rows, and still need several runs and writes.
 const SMALL: bool = cfg!(test) || simulation::ENABLED;
@@ -57,6 +58,8 @@ pub(crate) struct PendingCheckpoint {
 pub struct CheckpointJob {
     pub(crate) pending: PendingCheckpoint,
     pub(crate) lock: TrieLock,
+    /// Whether the ledger has set its blocks aside since. It may execute the same blocks again, which make jobs of their own.
+    pub(crate) is_set_aside: Arc<AtomicBool>,
     pub(crate) state: Option<Arc<dyn Snapshot>>,
 }
 
@@ -114,7 +117,8 @@ impl CheckpointJob {
         let PendingCheckpoint { epoch, height, header, interval_start, next } = &self.pending;
         let done: Option<Checkpoint> = read(storage, Table::Meta, META_CHECKPOINT)?;
         let waiting: Option<PendingCheckpoint> = read(storage, Table::Meta, &pending_key(*height))?;
-        let state_root = if waiting.as_ref() == Some(&self.pending) {
+        let is_set_aside = self.is_set_aside.load(Ordering::Relaxed);
+        let state_root = if waiting.as_ref() == Some(&self.pending) && !is_set_aside {
             let expected = done.map_or(Sequence(1), |done| done.height.next());
             assert_eq!(*interval_start, expected, "checkpoint jobs run in order");
             let (state_root, mut batch) = fold(storage, &mut cache, *interval_start)?;
