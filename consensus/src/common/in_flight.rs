@@ -26,6 +26,8 @@ pub enum Payload {
     Request(Digest),
     /// The VIEW-CHANGE with this digest. With a certificate for each slot of the window it is as large as a batch.
     ViewChange(Digest),
+    /// The votes for which a peer has asked with this token. There are two for each slot of the window.
+    OwnVotes(u64),
 }
 
 impl Payload {

@@ -240,6 +240,8 @@ impl Message {
             Payload::forwarded(requests)
         } else if let Self::ViewChange(change) = self {
             vec![Payload::ViewChange(change.name())]
+        } else if let Self::OwnVotes(own) = self {
+            vec![Payload::OwnVotes(own.token)]
         } else {
             self.shared().and_then(|shared| shared.payload()).into_iter().collect()
         }
