@@ -327,7 +327,7 @@ pub struct Fabric {
     /// Copies of frames between replicas, if a story delivers them again.
     pub old_frames: OldFrames,
     /// The snapshots that operators have saved.
-    pub(super) backups: Backups,
+    pub(crate) backups: Backups,
     /// The trace of the run.
     pub trace: Trace,
     /// The checks of all properties.

@@ -6,6 +6,8 @@ use crate::engine::Simulated;
 use crate::fabric::Fabric;
 use conclave_consensus::execution::executor::{RebuildError, Replay};
 use conclave_consensus::execution::kv::KeyValueStore;
+use conclave_consensus::execution::ledger::StateAt;
+use conclave_consensus::execution::staging::TransferTarget;
 use conclave_consensus::execution::state_trie::{self, DirtyLeaf};
 use conclave_consensus::execution::storage::{Durability, Storage as _, Table};
 use std::sync::Arc;
@@ -36,13 +38,29 @@ impl<E: Simulated> Node<E> {
     /// Replaces its ledger as `conclave-node ledger rebuild` does. The process has to be down.
     pub(crate) fn rebuild(&mut self, fabric: &Fabric) -> Result<(), RebuildError> {
         self.miscomputes = false;
-        let new = Arc::new(LedgerDisk::new(Arc::clone(&self.durable)));
-        let replay = Replay::keeping_blocks(Arc::clone(&new), KeyValueStore, &fabric.genesis);
-        let replay =
-            replay.expect("an empty disk opens").with_applications(fabric.program(self.id));
-        replay.rebuild(&*self.ledger, &mut |_, _| ())?;
-        new.sync()?;
+        let new = match self.rebuilt(fabric, None) {
+            // A ledger that began at a transferred state may lack its early blocks. The operator then adds `--snapshot`.
+            Err(RebuildError::NoStart { .. }) => self.rebuilt(fabric, fabric.backups.newest()),
+            result => result,
+        }?;
         (self.ledger, self.flipped) = (Arc::new(new.copy()), false);
         Ok(())
+    }
+
+    fn rebuilt(
+        &self,
+        fabric: &Fabric,
+        snapshot: Option<(&TransferTarget, &StateAt)>,
+    ) -> Result<Arc<LedgerDisk>, RebuildError> {
+        let new = Arc::new(LedgerDisk::new(Arc::clone(&self.durable)));
+        let replay = Replay::keeping_blocks(Arc::clone(&new), KeyValueStore, &fabric.genesis);
+        let mut replay =
+            replay.expect("an empty disk opens").with_applications(fabric.program(self.id));
+        if let Some((target, state)) = snapshot {
+            assert!(replay.begin_at(target, &*state.tables)?, "a sound replica has saved it");
+        }
+        replay.rebuild(&*self.ledger, &mut |_, _| ())?;
+        new.sync()?;
+        Ok(new)
     }
 }

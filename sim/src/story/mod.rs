@@ -164,7 +164,7 @@ pub fn changes_members(name: &str) -> bool {
 /// Whether the story of this name can be told beside this feature.
 pub(crate) fn allows(name: &str, feature: Feature) -> bool {
     if name == split_ledgers::TALE.name {
-        // It has more than f faulty replicas already, and rebuilds their ledgers from the first block.
+        // It has more than f faulty replicas already, and rebuilds their ledgers.
         return matches!(feature, Feature::Faults | Feature::Bursts | Feature::Story);
     }
     feature != Feature::Changes || !changes_members(name)

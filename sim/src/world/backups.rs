@@ -56,6 +56,11 @@ impl Backups {
         self.newest = Some(saved);
     }
 
+    /// The newest state that was saved.
+    pub(crate) fn newest(&self) -> Option<(&TransferTarget, &StateAt)> {
+        self.newest.as_ref().map(|Saved(_, target, state)| (target, state))
+    }
+
     /// The bytes of some snapshot, if there is one to restore. A ledger may have dropped the block that goes into them.
     fn take(&mut self, is_asked: bool) -> Option<Vec<u8>> {
         let is_newest = is_asked || self.are_used && self.random.chance(500);
