@@ -77,7 +77,7 @@ fn picture(replicas: u16, number: u64) -> Value {
     let rows = (0..replicas).map(|id| {
         json!({
             "id": id,
-            "organization": format!("Cooperative Bank of the Southern Provinces {id}"),
+            "organization": format!("Cooperative Bank {id} of the Southern Provinces"),
             "state": if id == SILENT { "silent" } else { "voting" },
             "role": if id == 0 { "primary" } else { "backup" },
             "unlinked": if [1, 4].contains(&id) { vec![5 - id] } else { Vec::new() },

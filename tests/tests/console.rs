@@ -101,6 +101,22 @@ fn a_write_is_replayed_with_play_step_and_scrub_and_stays_text() {
 }
 
 #[test]
+fn the_replay_moves_on_to_newer_blocks() {
+    let Some(browser) = Browser::start(1280, 720) else { return };
+    let cluster = Cluster::start();
+    cluster.wait_ready();
+    let page = open(&cluster);
+    browser.prefer(&[STILL]);
+    browser.open(&page.url());
+    browser.until_text("h1", "4 of 4 vote");
+    for key in ["first", "second"] {
+        let height =
+            &cluster.conclave(0, &["put", key, "v", "-w", "json"]).succeeds().json()["height"];
+        browser.until_text(".replay .head", &format!("slow motion\nblock {height}\n"));
+    }
+}
+
+#[test]
 fn the_verdict_follows_a_cluster_until_it_is_down() {
     let Some(browser) = Browser::start(1280, 720) else { return };
     let mut cluster = Cluster::start();
@@ -253,7 +269,7 @@ fn each_name_stands_at_its_replica_and_only_a_broken_link_is_drawn() {
     }))";
     for replicas in [3, 5, 6, 7, 16] {
         browser.open(&crowd::serve(replicas));
-        browser.until_text(".labels", &format!("Provinces {}", replicas - 1));
+        browser.until_text(".labels", &format!("…{} of the Southern", replicas - 1));
         browser.until_text(".side", "have signed");
         assert_eq!(count(&browser, ".link:is(path)"), u64::from(replicas > 4), "{replicas}");
         browser.inspect(&format!("members-{replicas}"));

@@ -177,7 +177,11 @@ async fn block(State(site): State<Site>, Json(asked): Json<BlockPage>) -> Reply 
     let height = Sequence(asked.height.parse().map_err(not_a_height)?);
     let mut browser = Browser::open(&site.client).await?;
     let block = browser.block(height, asked.from, PAGE.into()).await?;
-    let signer = |Signer { member, signature, .. }: &Signer| json!({"organization": Attribution::of(member, browser.genesis()).name(), "signature": signature.to_string()});
+    let signer = |Signer { member, signature, .. }: &Signer| {
+        let signer = Attribution::of(member, browser.genesis());
+        let listed_as = (!signer.is_in_genesis()).then(|| signer.organization());
+        json!({"organization": signer.name(), "listed_as": listed_as, "key": member.key.to_string(), "signature": signature.to_string()})
+    };
     let key = from_id(&asked.key);
     let transactions =
         block.requests.iter().map(|request| transaction_json(request, block.mark, &key));

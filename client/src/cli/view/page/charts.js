@@ -84,7 +84,8 @@ function chart(title, value, format, least) {
     }
     const ago = ms => (ms < 60_000 ? `${ms / 1000} s` : `${ms / 60_000} min`);
     const at = lastEvent && now - lastEvent.time < span ? x(lastEvent.time) : null;
-    const isLeft = at > (left + width) / 2;
+    const long = 6.6 * (lastEvent?.words.length ?? 0);
+    const beside = Math.max(left + 2, Math.min(width - long, at > (left + width) / 2 ? at - 5 - long : at + 5));
     return [
       [0, middle, top].map(it => [
         svg(it ? "path.grid" : "path.axis", { d: `M${left} ${y(it)}H${width}` }),
@@ -96,7 +97,7 @@ function chart(title, value, format, least) {
       ]),
       at !== null && [
         svg("path.event", { d: `M${at} 6V${bottom}` }),
-        svg(isLeft ? "text.s.e.over" : "text.s.over", { x: at + (isLeft ? -5 : 5), y: 23 }, lastEvent.words),
+        svg("text.s.over", { x: beside, y: 23 }, lastEvent.words),
       ],
       svg("text.s", { x: left, y: height - 2 }, `${ago(span)} ago`),
       svg("text.s.m", { x: (left + width) / 2, y: height - 2 }, isLogarithmic ? "↕ log scale" : ago(span / 2)),

@@ -60,8 +60,10 @@ export function facts({ height, time_ms, hash: own, parent }, onStep) {
 /** The organizations that have signed a block. */
 export function signers({ signers: all, members }) {
   if (all.length === 0) return h(".part.soft.small", "This block comes without signatures that the console can check.");
-  const line = it => h("li.signer", icon("proven"), h("bdi.hand.cut", { title: it.organization }, it.organization), h("code.end.soft", `${it.signature.slice(0, 4)}…`));
-  const names = all.length > LINES_MAX ? h("li.small", all.map((it, i) => [i > 0 && ", ", foreign(it.organization)])) : all.map(line);
+  // Only the genesis proves whose key has signed.
+  const name = it => (it.listed_as ? `${it.key.slice(0, 4)}…, listed as ${it.listed_as}` : it.organization);
+  const line = it => h("li.signer", icon("proven"), h("bdi.hand.cut", { title: it.organization }, name(it)), h("code.end.soft", `${it.signature.slice(0, 4)}…`));
+  const names = all.length > LINES_MAX ? h("li.small", all.map((it, i) => [i > 0 && ", ", foreign(name(it))])) : all.map(line);
   const enough = all.length < members && h("li.signer.none", `${capital(spelled(all.length))} signatures were enough.`);
   return h(".part", h("b", `Signed by ${all.length} of ${members}`), h("ul.signers", names, enough));
 }

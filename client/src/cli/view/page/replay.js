@@ -20,6 +20,9 @@ const NAMED_MAX = 16;
 /** The time between two questions for a replay while there is none. */
 const RETRY_MS = 1500;
 
+/** The time for which a replay that is over stays, before one of a newer block takes its place. */
+const STAY_MS = 5000;
+
 /** The card. It shows the `kinds` "block" and "change", with a switch if it has both. */
 export function replay(kinds) {
   const drawing = svg("svg", { role: "img" });
@@ -37,14 +40,16 @@ export function replay(kinds) {
   const { element, head } = card("replay", switcher, player, last.element, empty);
 
   let picture = null, kind = kinds[0], shown = null, write = null;
-  let now = 1, frame = 0, length = 0, askedAt = -Infinity, questions = 0;
+  let now = 1, frame = 0, length = 0, askedAt = -Infinity, pausedAt = 0, questions = 0;
 
   function show(next) {
     picture = next;
     // A step of the story keeps its replay. The screen "Cluster" shows today's members.
     const members = ({ replicas }) => String(replicas.map(it => it.id));
     if (switcher && shown && members(shown.cluster) !== members(next)) choose(kind);
-    if (!shown && !write && performance.now() - askedAt > RETRY_MS) load();
+    const isOver = switcher && kind === "block" && now >= 1 && performance.now() - pausedAt > STAY_MS;
+    const isDue = !shown || (isOver && next.height > shown.cluster.height);
+    if (isDue && !write && performance.now() - askedAt > RETRY_MS) load();
     draw();
   }
 
@@ -56,12 +61,22 @@ export function replay(kinds) {
   }
 
   async function load() {
-    const question = ++questions;
+    const [question, before] = [++questions, shown];
     askedAt = Infinity;
-    const found = await call(`replay/${kind}`).catch(() => null);
-    if (!found && kind === "block") await last.load(picture.height);
+    const found = await call(`replay/${kind}`).then(ofTodaysMembers).catch(() => null);
+    if (!found && picture && kind === "block") await last.load(picture.height);
     askedAt = performance.now();
-    if (question === questions) begin(found);
+    if (question !== questions) return;
+    // The user may have taken hold of the replay meanwhile.
+    if (before && (found?.height === before.height || now < 1)) before.cluster = { ...before.cluster, height: picture.height };
+    else begin(found);
+  }
+
+  /** The lanes and the quorum are those of today's members, so a block from before a voter joined or left would look wrong. */
+  async function ofTodaysMembers(found) {
+    if (found?.kind !== "block" || !switcher) return found;
+    const blocks = await call(`chain/${found.height}/1`).catch(() => null);
+    return blocks && blocks[0].members !== picture.replicas.length ? null : found;
   }
 
   /** Replays the page's own write, given as the reply of `put` with its `key` and `value`. */
@@ -95,7 +110,7 @@ export function replay(kinds) {
       const time = performance.now();
       now = Math.min(1, now + (time - before) / LENGTHS_MS[length]);
       before = time;
-      frame = now < 1 ? requestAnimationFrame(advance) : 0;
+      [frame, pausedAt] = [now < 1 ? requestAnimationFrame(advance) : 0, time];
       draw();
     };
     advance();
@@ -103,8 +118,7 @@ export function replay(kinds) {
 
   function pause(at) {
     cancelAnimationFrame(frame);
-    frame = 0;
-    now = at;
+    [frame, now, pausedAt] = [0, at, performance.now()];
     draw();
   }
 
@@ -160,7 +174,7 @@ function heading(kind, shown, write, { leader, view }) {
 
 function absence(kind, write, { leader }) {
   if (write) return [`Your write is in block ${number(write.height)}, but the replicas have no notes of its messages.`, write.receipt && receiptButton(write)];
-  return kind === "block" ? "No block is known yet." : `The replicas remember no change of ${leader} in this epoch.`;
+  return kind === "block" ? "No block is known." : `The replicas remember no change of ${leader} in this epoch.`;
 }
 
 const receiptButton = ({ height, receipt }) =>

@@ -62,13 +62,15 @@ function look(replica, { primary }) {
 
 function words(replica, picture) {
   const { leader } = protocol(picture.protocol);
+  // Only the corners have space for a sentence.
+  const isBrief = picture.replicas.length !== 4;
   if (replica.state === "silent") {
-    return replica.since_ms ? `No reply for ${duration(picture.time_ms - replica.since_ms)}` : "No reply";
+    return replica.since_ms && !isBrief ? `No reply for ${duration(picture.time_ms - replica.since_ms)}` : "No reply";
   }
   if (replica.has_proof && !replica.lied) return "Evidence to explain";
   if (replica.accusers > 0 && !replica.lied) return "Accused of lying";
-  // Among many replicas, only those that stand out get words.
-  if (picture.replicas.length > 4 && look(replica, picture) === "voting") return "";
+  if (isBrief && look(replica, picture) === "voting") return "";
+  if (isBrief && look(replica, picture) === "primary") return picture.rotates ? "Proposer" : capital(leader);
   return {
     liar: replica.state === "cut" ? "Proven liar, cut off" : "Proven liar",
     primary: picture.rotates ? "Its turn to propose" : `${capital(leader)}: it proposes`,
@@ -82,8 +84,8 @@ function words(replica, picture) {
 
 function showLabels(labels, picture, controls) {
   const { replicas } = picture;
-  redraw(labels, replicas.map(it => [it.id, it.name]), () =>
-    replicas.map(it => h("li", h("b.cut", { title: it.name }, foreign(it.name)), h("span.status.cut"), controls?.(it.id))));
+  redraw(labels, replicas.map(it => [it.id, it.name, it.label]), () =>
+    replicas.map(it => h("li", h("b.cut", { title: it.name }, foreign(it.label)), h("span.status.cut"), controls?.(it.id))));
   labels.querySelectorAll(".status").forEach((status, i) => {
     const text = words(replicas[i], picture);
     status.dataset.look = look(replicas[i], picture);
@@ -116,7 +118,7 @@ function oval(count, width, height) {
   const pitch = (2 * down) / (rows + first / 2);
   const place = (y, side) => {
     const x = side * across * Math.sqrt(1 - (y / down) ** 2);
-    // The name is outside the ring, so the badge goes inside.
+    // The badge goes to the lower corner that is away from the name.
     return { x: middle.x + x, y: middle.y + y, angle: side === 0 ? Math.PI / 4 : Math.PI / 2 + side * (Math.PI / 4), side };
   };
   const heights = Array.from({ length: rows }, (_, row) => pitch * (row + (1 + first) / 2) - down);
@@ -140,8 +142,8 @@ function figure(picture, plan) {
   const { middle, across, down, size, places } = plan;
   const nodes = replicas.map((it, i) => node(it, look(it, picture), places[i], size));
   if (replicas.length === 4) return [allLinks(replicas, plan), nodes];
-  const outline = replicas.length > 1 && svg("ellipse.outline", { cx: middle.x, cy: middle.y, rx: across, ry: down });
-  return [outline, brokenLinks(replicas, plan), nodes];
+  const table = replicas.length > 1 && svg("ellipse.table", { cx: middle.x, cy: middle.y, rx: across, ry: down });
+  return [table, brokenLinks(replicas, plan), nodes];
 }
 
 /** Each two indices of a list, the lower one first. */
@@ -162,7 +164,7 @@ function allLinks(replicas, { across, places }) {
 function brokenLinks(replicas, { middle, places }) {
   const isAway = it => ["silent", "cut"].includes(it.state);
   const broken = pairs(replicas).filter(([i, j]) => replicas[i].unlinked.includes(replicas[j].id) && !isAway(replicas[i]) && !isAway(replicas[j]));
-  // A straight line between neighbours would lie on the outline.
+  // A straight line between neighbours would be hidden by them.
   return broken.map(([i, j]) => svg("path.link.broken", { d: `M${places[i].x} ${places[i].y}Q${middle.x} ${middle.y} ${places[j].x} ${places[j].y}` }));
 }
 

@@ -39,9 +39,12 @@ export function cut(text, most) {
   return characters.length > most ? `${characters.slice(0, most - 1).join("")}…` : text;
 }
 
+/** So many characters of a name fit beside any replica of the ring. */
+const LABEL_FITS = 10;
+
 /**
  * Gives each replica a `name`, a `short` name and a `letter`. Each is the shortest form that tells the replica from all
- * others.
+ * others. Its `label` is the name without a long beginning that others have too, since a label is cut at its end.
  */
 export function named(replicas) {
   const distinct = (form, otherwise) => {
@@ -49,7 +52,11 @@ export function named(replicas) {
     return new Set(all).size === all.length ? all : replicas.map(otherwise);
   };
   const names = distinct(it => it.organization, it => `${it.organization} (${it.id})`);
-  const shorts = distinct(it => it.organization.split(" ")[0], (_, i) => names[i]);
   const letters = distinct(it => [...it.organization][0].toUpperCase(), it => String(it.id));
-  return replicas.map((it, i) => ({ ...it, name: names[i], short: shorts[i], letter: letters[i] }));
+  const words = names.map(name => name.split(" "));
+  // The index of the first word that no other name has in that place. Only a name that begins another has none.
+  const own = words.map((mine, i) => mine.findIndex((word, at) => words.every((other, j) => j === i || other[at] !== word)));
+  const shorts = distinct((_, i) => (names[i] === replicas[i].organization && words[i][own[i]]) || names[i], (_, i) => names[i]);
+  const label = i => (own[i] > 0 && words[i].slice(0, own[i]).join(" ").length > LABEL_FITS ? `…${words[i].slice(own[i]).join(" ")}` : names[i]);
+  return replicas.map((it, i) => ({ ...it, name: names[i], short: shorts[i], label: label(i), letter: letters[i] }));
 }
