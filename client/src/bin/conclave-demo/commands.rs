@@ -5,9 +5,12 @@ use conclave_client::cli::output::Failure;
 use conclave_config::ExitCode;
 use std::path::Path;
 use std::process::Output;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use super::story::{PATIENCE, Story, wrong};
+
+/// The pause before a command is repeated.
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 impl Story {
     /// Lets the owner of the first of these replicas propose a motion, and those of the others approve it.
@@ -35,17 +38,20 @@ impl Story {
         Ok(said.rsplit(": ").next().unwrap_or_default().to_owned())
     }
 
-    /// `propose` and `approve` do not vote on a change of members while a voter is slow to reply, so they may have to be repeated.
+    /// `propose` and `approve` do not vote on a change of members while a voter is slow to reply, and a command that reads blocks
+    /// gives up if none replies. Both are repeated. A write that times out is not, because it has used up the time.
     async fn run_conclave(&self, arguments: &[&str], home: &str) -> Result<Output, Failure> {
         let (home, timeout) = (self.path(home), format!("{}s", PATIENCE.as_secs()));
         let arguments = [arguments, &["--home", &home, "--timeout", &timeout]].concat();
         let began = Instant::now();
         loop {
             let output = run(&self.client_binary(), &arguments).await?;
-            let is_too_early = output.status.code() == Some(ExitCode::Interrupted as i32);
+            let codes = [ExitCode::Interrupted, ExitCode::Unreachable].map(|it| Some(it as i32));
+            let is_too_early = codes.contains(&output.status.code());
             if !is_too_early || began.elapsed() > PATIENCE {
                 return Ok(output);
             }
+            tokio::time::sleep(RETRY_PAUSE).await;
         }
     }
 
@@ -79,6 +85,6 @@ pub(super) fn succeeded(output: Output) -> Result<String, Failure> {
     if output.status.success() {
         Ok(text(&output.stdout))
     } else {
-        Err(wrong(text(&output.stderr)))
+        Err(wrong(text(&output.stderr).trim_start_matches("error: ").to_owned()))
     }
 }

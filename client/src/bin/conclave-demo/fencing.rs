@@ -11,7 +11,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use super::slides;
-use super::story::{Story, wrong};
+use super::story::{PATIENCE, Story, wrong};
 
 const LOCK: &str = "crane/7";
 
@@ -21,7 +21,7 @@ const JOB: &str = r#"watchdog=$(pgrep -P $PPID -f ^group-watchdog 2>/dev/null) |
 while read -r _; do echo "$$ $watchdog $CONCLAVE_LOCK_RECEIPT"; done"#;
 
 /// On a busy machine a short lease may end before the job has begun. Each further attempt doubles it.
-const ATTEMPTS_MAX: u32 = 4;
+const ATTEMPTS_MAX: u32 = 6;
 
 /// The lease of the second holder, which outlasts the step.
 const SECOND_TTL: Duration = Duration::from_secs(60);
@@ -87,10 +87,12 @@ impl Story {
             let ttl_s = (if self.fast { 2 } else { 3 }) << attempt;
             let mut holder = self.start_holder(ttl_s)?;
             if let Ok(order) = holder.order().await {
-                signal(holder.pid(), Signal::Pause)?;
-                signal(order.watchdog, Signal::Pause)?;
-                signal(order.job, Signal::Pause)?;
-                return Ok((holder, order, ttl_s));
+                let all = [holder.pid(), order.watchdog, order.job];
+                if all.iter().all(|id| send(*id, Signal::Pause).is_ok()) {
+                    return Ok((holder, order, ttl_s));
+                }
+                // The lease has ended meanwhile. Those that are left have to end too.
+                all.iter().for_each(|id| drop(send(*id, Signal::Resume)));
             }
             said = holder.complaint().await?;
         }
@@ -102,6 +104,7 @@ impl Story {
         let mut command = Command::new(&program);
         command
             .args(["lock", LOCK, "--ttl", &format!("{ttl_s}s"), "--home", &self.path("client0")])
+            .args(["--timeout", &format!("{}s", PATIENCE.as_secs())])
             .args(["--", "sh", "-c", JOB])
             .env("TMPDIR", &self.directory)
             .stdin(Stdio::piped())

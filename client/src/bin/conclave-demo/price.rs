@@ -155,11 +155,11 @@ impl Story {
     ) -> Result<Deceit, Failure> {
         let liar = self.traitor_leads(&mut cluster, program, &["--alone"], &[]).await?;
         let height = |rows: &[Option<NodeStatus>]| rows[liar].as_ref().map(|row| row.height);
-        let before = height(&cluster.status().await?);
+        let before = cluster.until("the liar's height", height).await?;
         let (load, started) = (Writers::start(&cluster.clients[1], PREFIX), Instant::now());
         self.stage.waiting("32 writers wait for a second reply");
         let replaced = |rows: &[Option<NodeStatus>]| {
-            let lied_at = height(rows).filter(|height| Some(*height) > before)?;
+            let lied_at = height(rows).filter(|height| *height > before)?;
             let has_moved_on = |row: &NodeStatus| {
                 if row.engine.takes_turns() {
                     // The liar stays at its own block, and the others have had all their turns since.

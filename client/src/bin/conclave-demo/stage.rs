@@ -5,11 +5,15 @@ use conclave_client::cli::output::{Failure, Table, print};
 use conclave_config::ExitCode;
 use indicatif::{ProgressBar, ProgressStyle};
 use std::io::IsTerminal as _;
+use std::path::Path;
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, watch};
 
 /// Lines of a step that the page keeps. The audience's step has no end.
 const LINES_MAX: usize = 24;
+
+/// The time after which a step counts as unusually slow.
+const SLOW: Duration = Duration::from_secs(60);
 
 /// The story's end of the channels to the demonstration's page.
 struct Screen {
@@ -27,6 +31,8 @@ pub(super) struct Stage {
     rows: Vec<[String; 3]>,
     spinner: Option<ProgressBar>,
     screen: Option<Screen>,
+    /// Changes when a step begins.
+    steps_begun: watch::Sender<()>,
 }
 
 impl Stage {
@@ -40,6 +46,23 @@ impl Stage {
             rows: Vec::new(),
             spinner: None,
             screen: None,
+            steps_begun: watch::Sender::new(()),
+        }
+    }
+
+    /// Says where the logs are whenever a step is slow, since an interrupt would remove them. It ends with the stage.
+    pub(super) fn note_slow_steps(&self, logs: &Path) -> impl Future<Output = ()> + use<> {
+        let mut begun = self.steps_begun.subscribe();
+        let note = format!("      this is slow; the replicas' logs are in {}\n", logs.display());
+        async move {
+            loop {
+                match tokio::time::timeout(SLOW, begun.changed()).await {
+                    Ok(Ok(())) => {}
+                    Ok(Err(_)) => return,
+                    // The story's next line reports an output that fails.
+                    Err(_) => drop(print(note.as_bytes())),
+                }
+            }
         }
     }
 
@@ -91,6 +114,7 @@ impl Stage {
     pub(super) async fn step(&mut self, slide: Slide, title: &str) -> Result<(), Failure> {
         self.wait_for_audience(slide).await?;
         self.step += 1;
+        self.steps_begun.send_replace(());
         self.show_step(self.step, slide);
         self.step_started = Instant::now();
         print(format!("\n[{}/{}] {title}\n", self.step, self.steps).as_bytes())

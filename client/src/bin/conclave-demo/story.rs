@@ -6,6 +6,7 @@ use conclave_client::client::Client;
 use conclave_client::text::thousands;
 use conclave_config::home::bytes_below;
 use conclave_config::{ExitCode, Protocol};
+use conclave_consensus::clients::frames::client_wire::NodeStatus;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -56,6 +57,7 @@ impl Story {
 
     /// Runs all steps on the terminal, and stops the clusters.
     pub(super) async fn tell(mut self) -> Result<(), Failure> {
+        tokio::spawn(self.stage.note_slow_steps(&self.directory));
         let mut cluster = self.make(None)?;
         self.start(&mut cluster).await?;
         self.survive(&mut cluster).await?;
@@ -200,7 +202,7 @@ impl Story {
         self.stage
             .step(slides::RESTART, &format!("{} starts its replica again", ORGANIZATIONS[killed]))
             .await?;
-        let behind = highest(&cluster.status().await?);
+        let behind = cluster.until("the height", |rows| highest(rows, |it| it.height.0)).await?;
         let started = Instant::now();
         cluster.nodes[killed].start()?;
         self.stage.waiting("it catches up from its journal and from the others");
@@ -219,7 +221,8 @@ impl Story {
     async fn wipe(&mut self, cluster: &mut Cluster, killed: usize) -> Result<usize, Failure> {
         let victim = backup_other_than(cluster, killed).await?;
         self.stage.step(slides::WIPE, &format!("{} loses its disk", ORGANIZATIONS[victim])).await?;
-        let epoch = highest_epoch(&cluster.status().await?);
+        let epoch =
+            cluster.until("the epoch", |rows| highest(rows, |it| it.engine.epoch.0)).await?;
         cluster.nodes[victim].kill();
         let data = cluster.nodes[victim].data();
         let size = bytes_below(&data);
@@ -262,14 +265,9 @@ pub(super) fn leads_now(id: usize) -> String {
     format!("replica {id} ({}) leads now", ORGANIZATIONS[id])
 }
 
-fn highest(rows: &[Option<conclave_consensus::clients::frames::client_wire::NodeStatus>]) -> u64 {
-    rows.iter().flatten().map(|status| status.height.0).max().unwrap_or(0)
-}
-
-fn highest_epoch(
-    rows: &[Option<conclave_consensus::clients::frames::client_wire::NodeStatus>],
-) -> u64 {
-    rows.iter().flatten().map(|status| status.engine.epoch.0).max().unwrap_or(0)
+/// The highest figure that a replica reports, if any has replied.
+fn highest(rows: &[Option<NodeStatus>], figure: fn(&NodeStatus) -> u64) -> Option<u64> {
+    rows.iter().flatten().map(figure).max()
 }
 
 /// Counts the keys in the ledger from `prefix` up to `above`, reading them page by page.
