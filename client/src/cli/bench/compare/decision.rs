@@ -42,10 +42,15 @@ pub(super) async fn measure(mut testnet: Testnet, side: usize) -> Result<Decisio
     let far = latency(&client).await?;
     let after = counters().await?;
     client.close().await;
+    let message_delays = (far - near) / (DELAYS[1] - DELAYS[0]).as_secs_f64();
+    // No decision is quicker than a proposal's way.
+    if message_delays < 1.0 {
+        return Err(Failure::new(ExitCode::Error, "this machine is too busy to measure it"));
+    }
     Ok(Decision {
         side,
         replicas: testnet.cluster.nodes.len(),
-        message_delays: (far - near) / (DELAYS[1] - DELAYS[0]).as_secs_f64(),
+        message_delays,
         messages: before.messages_per_block(&after),
     })
 }

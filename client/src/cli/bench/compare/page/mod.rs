@@ -127,8 +127,9 @@ pub(super) fn conditions(comparison: &Comparison) -> Vec<String> {
             format!("{}: {} replicas, {faults} of which may {failures}", side.label, side.replicas)
         })
         .collect();
+    let puts = if load.ops_per_transaction == 1 { "put" } else { "puts" };
     lines.push(format!(
-        "load: {} clients in a closed loop over one session, {} puts of {} bytes per transaction, {} s after {} s \
+        "load: {} clients in a closed loop over one session, {} {puts} of {} bytes per transaction, {} s after {} s \
          of warm-up",
         load.clients, load.ops_per_transaction, thousands(load.size_bytes as u64), load.duration_s, load.warm_up_s
     ));
