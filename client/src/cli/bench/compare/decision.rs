@@ -43,7 +43,7 @@ pub(super) async fn measure(mut testnet: Testnet, side: usize) -> Result<Decisio
     let after = counters().await?;
     client.close().await;
     let message_delays = (far - near) / (DELAYS[1] - DELAYS[0]).as_secs_f64();
-    // No decision is quicker than a proposal's way.
+    // A decision takes at least one message delay, so a lower figure is noise.
     if message_delays < 1.0 {
         return Err(Failure::new(ExitCode::Error, "this machine is too busy to measure it"));
     }

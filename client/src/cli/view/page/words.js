@@ -54,7 +54,7 @@ export function named(replicas) {
   const names = distinct(it => it.organization, it => `${it.organization} (${it.id})`);
   const letters = distinct(it => [...it.organization][0].toUpperCase(), it => String(it.id));
   const words = names.map(name => name.split(" "));
-  // The index of the first word that no other name has in that place. Only a name that begins another has none.
+  // The index of the first word that no other name has in that place, or -1 if there is none.
   const own = words.map((mine, i) => mine.findIndex((word, at) => words.every((other, j) => j === i || other[at] !== word)));
   const shorts = distinct((_, i) => (names[i] === replicas[i].organization && words[i][own[i]]) || names[i], (_, i) => names[i]);
   const label = i => (own[i] > 0 && words[i].slice(0, own[i]).join(" ").length > LABEL_FITS ? `…${words[i].slice(own[i]).join(" ")}` : names[i]);
