@@ -12,8 +12,8 @@ import (
 
 // Each program in generated/ prints the name and the result of these steps.
 const (
-	everywhere = `openapi 3.1.0 listApplications bank dryRun bank/accounts/acme call 70 repeated true null true refused 422 query 70
-		events true wrap true open 150 history true block true `
+	everywhere = `openapi 3.1.0 listApplications bank dryRun bank/accounts/acme call 70 repeated true lookup 70 null true refused 422
+		query 70 events true wrap true open 150 history true block true keys 70 changes put `
 	withProofs = "verify acme receipt true endorse true proof 70"
 )
 

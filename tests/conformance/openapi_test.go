@@ -93,6 +93,10 @@ func (a api) calls() {
 		require.Equal(a, repeated, field(a.T, a.post(bankCall, transfer, "", "Idempotency-Key", "paid"), "repeated"))
 		require.Equal(a, repeated, field(a.T, a.post(bankCall, overdraft, "refused", "Idempotency-Key", "unpaid"), "repeated"))
 	}
+	const lookup = "/applications/bank/lookup?idempotency_key="
+	require.Equal(a, "70", field(a.T, a.get(lookup+"paid", ""), "reply"))
+	a.get(lookup+"unpaid", "refused")
+	a.get(lookup+"unused", "outcome_unknown")
 	a.post(bankCall, overdraft, "key_reused", "Idempotency-Key", "paid")
 	require.Equal(a, "40", field(a.T, a.post(bankCall+"?dry_run=true", transfer, ""), "reply"))
 	a.post(bankCall+"?dry_run=true", overdraft, "refused")

@@ -3,6 +3,7 @@ import java.util.List;
 import java.util.Map;
 import org.openapitools.client.ApiException;
 import org.openapitools.client.api.DefaultApi;
+import org.openapitools.client.model.Reply;
 
 /** Calls every route. generated_test.go has the arguments and the expected output. */
 public class Routes {
@@ -12,17 +13,18 @@ public class Routes {
         show("openapi", api.openapi().get("openapi"));
         show("listApplications", api.listApplications().get(0).getApplication());
         var transfer = Map.of("transfer", Map.of("from", "acme", "to", "globex", "amount", 30));
-        show("dryRun", api.call("bank", transfer, null, true, null, null).getWrites().get(0).getKey());
-        var paid = api.call("bank", transfer, hasProofs ? "quick" : null, null, "order-7", null);
+        show("dryRun", call(api, "bank", transfer, null, true, null).getWrites().get(0).getKey());
+        var paid = call(api, "bank", transfer, hasProofs ? "quick" : null, null, "order-7");
         show("call", paid.getReply());
-        show("repeated", api.call("bank", transfer, null, null, "order-7", null).getRepeated());
-        show("null", api.call("invoices", Map.of("accept", List.of()), null, null, null, null).getReply() == null);
+        show("repeated", call(api, "bank", transfer, null, null, "order-7").getRepeated());
+        show("lookup", api.lookup("bank", "order-7", null).getReply());
+        show("null", call(api, "invoices", Map.of("accept", List.of()), null, null, null).getReply() == null);
         try {
-            api.call("bank", Map.of(), null, null, null, null);
+            call(api, "bank", Map.of(), null, null, null);
         } catch (ApiException refusal) {
             show("refused", refusal.getCode());
         }
-        show("query", api.query("bank", Map.of("balance", "acme"), null, null).getReply());
+        show("query", api.query("bank", Map.of("balance", "acme"), null, null, null, null, null, null, null).getReply());
         show("events", Files.readString(api.events("invoices", "0", null, null, false).toPath()).contains("configured"));
         var envelope = api.wrap("bids/", "7", 150, null);
         show("wrap", !envelope.getSealed().isEmpty());
@@ -30,6 +32,8 @@ public class Routes {
         var change = api.history("bank/accounts/acme", null, null, null).getVersions().get(0);
         show("history", paid.getPosition().equals(change.getHeight() + "/" + change.getIndex()));
         show("block", api.block(paid.getHeight(), null, null).getTimestampMs().equals(change.getTimestampMs()));
+        show("keys", api.keys("bank/accounts/acme", null, null, null, null, null).getEntries().get(0).getValue());
+        show("changes", api.changes("bank/accounts/acme", null, "block:" + paid.getHeight(), null, null, null, null).getChanges().get(0).getChange());
         if (hasProofs) {
             show("verify", api.verify(paid.getReceipt(), null, null).getOrganization());
             var receipt = api.receipt(change.getHeight(), change.getIndex(), null);
@@ -37,6 +41,10 @@ public class Routes {
             show("endorse", api.verify(api.endorse(receipt), "quorum", null).getProven());
             show("proof", api.verify(api.proof("bank/accounts/acme"), null, null).getValue());
         }
+    }
+
+    static Reply call(DefaultApi api, String name, Object body, String receipt, Boolean dryRun, String idempotencyKey) throws ApiException {
+        return api.call(name, body, receipt, dryRun, idempotencyKey, null, null, null, null, null);
     }
 
     static void show(String step, Object result) {

@@ -35,6 +35,7 @@ func main() {
 	paid := must(transfer.IdempotencyKey("order-7").Receipt(hasProofs).Execute())
 	show("call", paid.Reply)
 	show("repeated", must(transfer.IdempotencyKey("order-7").Execute()).GetRepeated())
+	show("lookup", must(api.Lookup(ctx, "bank").IdempotencyKey("order-7").Execute()).Reply)
 	show("null", must(api.Call(ctx, "invoices").Body(object{"accept": []string{}}).Execute()).Reply == nil)
 	_, refusal, _ := transfer.Body(object{}).Execute()
 	show("refused", refusal.StatusCode)
@@ -47,6 +48,8 @@ func main() {
 	change := must(api.History(ctx).Key(key).Execute()).Versions[0]
 	show("history", paid.GetPosition() == fmt.Sprint(change.Height, "/", change.Index))
 	show("block", must(api.Block(ctx, change.Height).Execute()).TimestampMs == change.TimestampMs)
+	show("keys", must(api.Keys(ctx).Key(key).Execute()).Entries[0].GetValue())
+	show("changes", must(api.Changes(ctx).Key(key).Since(fmt.Sprint("block:", change.Height)).Execute()).Changes[0].Change)
 	if hasProofs != "true" {
 		return
 	}

@@ -11,6 +11,7 @@ async function main(api: DefaultApi, hasProofs: boolean) {
   const paid = await api.call({ name, body, idempotencyKey, receipt: hasProofs ? "quick" : undefined });
   show("call", paid.reply);
   show("repeated", (await api.call({ name, body, idempotencyKey })).repeated);
+  show("lookup", (await api.lookup({ name, idempotencyKey })).reply);
   show("null", (await api.call({ name: "invoices", body: { accept: [] } })).reply === null);
   await api.call({ name, body: {} }).catch((refusal: ResponseError) => show("refused", refusal.response.status));
   show("query", (await api.query({ name, body: { balance: "acme" } })).reply);
@@ -22,6 +23,8 @@ async function main(api: DefaultApi, hasProofs: boolean) {
   const { height, index, timestampMs } = (await api.history({ key })).versions[0];
   show("history", paid.position === `${height}/${index}`);
   show("block", (await api.block({ height })).timestampMs === timestampMs);
+  show("keys", (await api.keys({ key })).entries[0].value);
+  show("changes", (await api.changes({ key, since: `block:${height}` })).changes[0].change);
   if (!hasProofs) return;
   show("verify", (await api.verify({ requestBody: paid.receipt! })).organization);
   const requestBody = await api.receipt({ height, index });
