@@ -23,6 +23,18 @@ pub(super) const ALL: &[Mistake] = &[
         &[Shape { protocol: Protocol::Tendermint, ..of(RollingRestart) }],
     ),
     mistake(
+        "return-announced-late",
+        "a replica that has caught up proposes while others still skip its turns",
+        &[HANDS_OVER],
+        &[Shape { protocol: Protocol::Tendermint, ..of(RollingRestart) }],
+    ),
+    mistake(
+        "returning-replica-waits-to-fetch",
+        "a replica votes after its start while it is still a few blocks behind",
+        &[HANDS_OVER],
+        &[Shape { protocol: Protocol::Tendermint, ..of(RollingRestart) }],
+    ),
+    mistake(
         "missing-successor-awaited",
         "a hand-over waits for a successor that is not connected",
         &[HANDS_OVER],

@@ -80,6 +80,12 @@ impl<E: Hooks> Core<E> {
         self.now_ms.saturating_sub(self.delivered_ms) >= self.stalled_ms()
     }
 
+    /// Whether f+1 peers, and so a correct one, have reported more decided batches than these.
+    pub(crate) fn peers_are_above(&self, decided: Sequence) -> bool {
+        let above = self.catch_up.reports().filter(|(_, report)| report.decided > decided);
+        above.count() >= self.sizes().f_plus_one()
+    }
+
     /// The time without progress after which a replica is stalled, and the pause between its reports from then on. Help must come
     /// within the view-change timeout. Otherwise a liar could keep the next leader behind until the others suspect that leader.
     fn stalled_ms(&self) -> u64 {

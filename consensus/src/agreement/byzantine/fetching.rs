@@ -132,7 +132,8 @@ impl<E: Hooks> Core<E> {
             core.ask_decided(rival, after);
         }
         let (fetcher, timing) = core.timed_fetcher();
-        let is_idle = !fetcher.waits_for_link(timing) && core.is_stalled();
+        let is_idle =
+            !fetcher.waits_for_link(timing) && (core.is_stalled() || engine.hurries_to_catch_up());
         Self::ask_next(engine, is_idle);
     }
 

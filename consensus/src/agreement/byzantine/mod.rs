@@ -159,6 +159,11 @@ pub(crate) trait Hooks: Engine<Message: From<Shared>> + Sized {
     /// Keeps a peer's decided batch above the delivered ones, which may be of an earlier epoch. Returns whether it did.
     fn on_decided(&mut self, decided: &Decided) -> bool;
 
+    /// Whether to fetch even a few decided batches at once, without waiting for them to arrive by themselves.
+    fn hurries_to_catch_up(&self) -> bool {
+        false
+    }
+
     /// A client's oldest request was decided after this time on the request clock.
     fn on_request_decided(&mut self, _waited_ms: u64) {}
 

@@ -107,6 +107,10 @@ impl Hooks for Tendermint {
         self.start_height(core.base.max(core.delivered).next());
     }
 
+    fn hurries_to_catch_up(&self) -> bool {
+        self.is_returning() && !mistake!("returning-replica-waits-to-fetch")
+    }
+
     fn restart_requests(&mut self) {
         self.core.queue.restart(true);
     }

@@ -105,6 +105,8 @@ pub struct Tendermint {
     /// Those of them that are absent only because they have stopped.
     away: BTreeSet<ReplicaId>,
     stop: Option<Stop>,
+    /// The height up to which this replica has announced that it is back. `None` once it has signed.
+    announced: Option<Sequence>,
     fetches: BTreeMap<(Sequence, Digest), Search>,
     /// How many bytes this replica's next batch may have.
     pace: Pace,
@@ -222,6 +224,7 @@ impl Engine for Tendermint {
         self.checkpoint_lag.on_checkpoint(self.core.low, self.core.now_ms);
         self.do_what_is_due();
         if !self.core.halted {
+            self.announce_return();
             self.assert_order();
             self.assert_height();
             self.core.assert_caps();

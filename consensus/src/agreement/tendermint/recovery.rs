@@ -116,6 +116,7 @@ impl Tendermint {
             away: Default::default(),
             overtaken: None,
             stop: None,
+            announced: Some(core.delivered),
             fetches: BTreeMap::new(),
             pace: Pace::new(core.limits.batch_bytes_max, 1),
             checkpoint_lag: CheckpointLag::new(&core.limits, core.limits.window),

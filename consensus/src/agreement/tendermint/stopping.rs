@@ -4,7 +4,7 @@
 //! could split. The others skip its turns until it is back and has caught up.
 
 use super::Tendermint;
-use crate::agreement::byzantine::Laggard;
+use crate::agreement::byzantine::{Core, Laggard};
 use crate::common::types::Sequence;
 use conclave_crypto::{mistake, reached};
 use std::sync::Arc;
@@ -44,6 +44,23 @@ impl Tendermint {
                 Arc::make_mut(&mut self.absent).insert(*member);
                 self.away.insert(*member);
             }
+        }
+    }
+
+    /// Whether this is a voter that has not signed since its start. The others may still skip its turns.
+    pub(super) fn is_returning(&self) -> bool {
+        self.announced.is_some() && self.core.is_voter()
+    }
+
+    /// Sends STATUS as soon as a returning replica has caught up. Otherwise its proposal could split the others' prevotes.
+    pub(super) fn announce_return(&mut self) {
+        if !self.is_returning() || mistake!("return-announced-late") {
+            return;
+        }
+        let decided = Core::decided_here(self);
+        if Some(decided) > self.announced && !self.core.peers_are_above(decided) {
+            self.announced = Some(decided);
+            Core::report(self);
         }
     }
 
