@@ -68,8 +68,9 @@ fn tendermint_keeps_a_block_that_only_one_journal_holds() {
     keeps_a_block_that_only_one_journal_holds(decides, Cluster::<Tendermint>::wipe);
 }
 
-/// The lost disks return while survivor 0 is down, and 1 has restarted and so holds none of their votes.
-fn old_disks_give_up<E: Clustered>(wipe: fn(&mut Cluster<E>, u16, u64)) {
+/// The lost disks return while survivor 0 is down, and 1 has restarted and so holds none of their votes. Unless 1 has synced
+/// the end of the last epoch, it cannot prove the second Rejoin before 0 is back.
+fn old_disks_give_up<E: Clustered>(wipe: fn(&mut Cluster<E>, u16, u64), has_synced: bool) {
     let mut cluster = Cluster::<E>::new(4, 1);
     cluster.run_ms(200);
     (2..4).for_each(|id| cluster.kill(id));
@@ -83,7 +84,11 @@ fn old_disks_give_up<E: Clustered>(wipe: fn(&mut Cluster<E>, u16, u64)) {
     cluster.run_until("all vote", |it| {
         (0..4).all(|id| it.engine(id).status().normal && it.engine(id).status().epoch.0 == 2)
     });
-    cluster.kill(1);
+    if has_synced {
+        cluster.stop(1);
+    } else {
+        cluster.kill(1);
+    }
     [0, 2, 3].into_iter().for_each(|id| cluster.ask(id, 0, 1));
     cluster.run_until("the request is executed", |it| it.executed(0) == 1);
 
@@ -92,21 +97,30 @@ fn old_disks_give_up<E: Clustered>(wipe: fn(&mut Cluster<E>, u16, u64)) {
     (1..4).for_each(|id| cluster.start(id));
     (1..4).for_each(|id| cluster.ask(id, 1, 1));
     cluster.run_ms(10_000);
+    assert!((1..4).all(|id| cluster.executed(id) == 0), "the old disks help to decide nothing");
+    if !has_synced {
+        cluster.start(0);
+        cluster.run_ms(5_000);
+    }
     for id in 2..4 {
         let reason = cluster.node(id).rolled_back.as_ref().expect("the journal is given up");
         assert!(reason.contains("another journal"), "{reason}");
     }
-    assert_eq!(cluster.executed(1), 0);
+    cluster.check_agreement();
 }
 
 #[test]
 fn the_lost_disks_of_pbft_do_not_vote_when_they_return() {
-    old_disks_give_up(PbftCluster::wipe);
+    for has_synced in [true, false] {
+        old_disks_give_up(PbftCluster::wipe, has_synced);
+    }
 }
 
 #[test]
 fn the_lost_disks_of_tendermint_do_not_vote_when_they_return() {
-    old_disks_give_up(Cluster::<Tendermint>::wipe);
+    for has_synced in [true, false] {
+        old_disks_give_up(Cluster::<Tendermint>::wipe, has_synced);
+    }
 }
 
 /// Replica 2 asks to rejoin while another is down, and then starts again with its own disk. Unless that other one is the primary,
