@@ -5,9 +5,6 @@ use conclave_config::ExitCode;
 use conclave_system::{process, usage};
 use std::time::Duration;
 
-pub use conclave_system::process::ignores;
-pub use conclave_system::usage::started_at;
-
 /// Time that the process has to exit before [`abort`] kills it.
 const EXIT_TIME_MAX: Duration = Duration::from_secs(10);
 
@@ -66,4 +63,16 @@ pub fn raise_open_files_max() -> u64 {
         tracing::debug!(%error, "could not raise the limit of open files");
     }
     open_files_max()
+}
+
+/// Whether the process ignores this signal, as it does SIGHUP under `nohup`.
+#[must_use]
+pub fn ignores(signal: i32) -> bool {
+    process::ignores(signal)
+}
+
+/// When the process was started, in seconds of Unix time. Only Linux tells.
+#[must_use]
+pub fn started_at() -> Option<f64> {
+    usage::started_at()
 }
