@@ -9,6 +9,7 @@ use crate::clients::client::client_session::{
 use crate::clients::frames::client_wire::ClientFrame;
 use crate::common::message::SignedRequest;
 use crate::common::outcome::{Outcome, Refusal};
+use crate::execution::kv::Transaction;
 use conclave_crypto::{mistake, reached};
 
 impl<C: Callers> ClientCore<C> {
@@ -77,11 +78,10 @@ impl<C: Callers> ClientCore<C> {
     }
 
     pub(super) fn submit_waiting(&mut self, now_ms: u64) {
-        if self.waiting.len() > 0 {
-            self.drop_session_if(ClientSession::is_near_eviction);
-        }
-        for queue in Queue::ALL {
-            while self.submit_first(queue, now_ms) {}
+        if !self.probe_session() {
+            for queue in Queue::ALL {
+                while self.submit_first(queue, now_ms) {}
+            }
         }
         let Some(session) = &mut self.session else { return };
         let events = session.send_gathered(now_ms);
@@ -89,6 +89,18 @@ impl<C: Callers> ClientCore<C> {
             self.signing.count(&events);
         }
         self.on_events(events, now_ms);
+    }
+
+    /// Finds out with an empty transaction whether a session that is near its eviction is still open, unless a request without a
+    /// caller does that already. Returns whether the calls have to wait for the reply.
+    fn probe_session(&mut self) -> bool {
+        let request_bytes_max = self.settings.limits.request_bytes_max as usize;
+        let is_needed = self.waiting.len() > 0 && self.sent.is_empty();
+        let Some(session) = self.session.as_mut().filter(|_| is_needed) else { return false };
+        session.is_near_eviction()
+            && !session.is_stuck(request_bytes_max)
+            && (session.outstanding() > 0
+                || session.gather(Transaction::default().encode()).is_ok())
     }
 
     /// Gives the first call of a queue a request number, or fails it. Returns false if it did neither.
@@ -225,6 +237,9 @@ impl<C: Callers> ClientCore<C> {
         let failure = Failure::Signing(error);
         if tickets.is_empty() {
             self.session = None;
+        }
+        // The calls wait for an opening or a probe, which has no caller of its own.
+        if tickets.iter().all(|ticket| !self.sent.contains_key(ticket)) {
             self.fail_waiting(&failure);
         }
         for ticket in tickets {

@@ -7,10 +7,11 @@ use crate::clients::client::client_session::tests::{Cluster, executed, node_stat
 use crate::clients::frames::client_wire::{ClientFrame, NodeFrame};
 use crate::common::epoch_chain::EpochChain;
 use crate::common::membership::Limits;
-use crate::common::message::{RequestBody, SignedRequest};
-use crate::common::outcome::Outcome;
+use crate::common::message::SignedRequest;
+use crate::common::outcome::{Outcome, Refusal};
 use crate::common::types::SessionId;
 use crate::common::wire::{self, FRAME_BYTES_MAX};
+use crate::execution::kv::Transaction;
 use crate::execution::sessions::OPEN_MAX;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::versions::WireProtocol;
@@ -226,22 +227,39 @@ fn a_request_is_not_resent_over_a_connection_that_has_not_acknowledged_it() {
     assert_eq!(scene.sent.len(), 4, "the replicas may have discarded it");
 }
 
-#[test]
-fn a_session_that_others_are_about_to_evict_is_replaced_before_the_next_write() {
-    let mut scene = Scene::new();
+/// Makes a call in a session that others are about to evict, and returns the probe that it waits for.
+fn probe(scene: &mut Scene) -> Vec<SignedRequest> {
     scene.other_process_opens(1 + OPEN_MAX / 2, &[1, 2]);
-    assert!(!scene.core.wants_session(), "an idle client spends no block");
+    assert!(scene.take_sent().is_empty(), "an idle client spends no block");
     scene.call([7], SMALL, 60_000);
+    let sent = scene.take_sent();
+    let operations = Vec::from_iter(sent.iter().map(SignedRequest::operations));
+    assert_eq!(operations, [Some(&Transaction::default().encode()[..])]);
+    sent
+}
+
+#[test]
+fn a_write_waits_for_the_probe_of_a_session_that_others_are_about_to_evict() {
+    let mut scene = Scene::new();
+    let probe = probe(&mut scene);
+    scene.answer(&probe);
+    let sent = scene.take_sent();
+    assert_eq!((callers(&sent), sent[0].key().session), (vec![7], SessionId(1)));
+}
+
+#[test]
+fn a_write_goes_into_a_new_session_if_the_probe_finds_the_old_one_closed() {
+    let mut scene = Scene::new();
+    let probe = probe(&mut scene);
+    scene.answer_with(&probe, &Outcome::Refused(Refusal::NotOpen(SessionId(1))));
     assert!(scene.take_sent().is_empty() && scene.core.wants_session());
     scene.core.open_session(None, None, [2; 16], 0);
     scene.go_on();
-    let opening = scene.take_sent().remove(0);
-    let close = Some(SessionId(1));
-    let body = RequestBody::OpenSession { opened: 1, close, nonce: [2; 16] };
-    assert_eq!(opening.request().body, body);
-    scene.answer_with(&[opening], &opened(40));
+    let opening = scene.take_sent();
+    scene.answer_with(&opening, &opened(40));
     let sent = scene.take_sent();
     assert_eq!((callers(&sent), sent[0].key().session), (vec![7], SessionId(40)));
+    assert_eq!(scene.failed, []);
 }
 
 #[test]
