@@ -60,7 +60,8 @@ impl Client {
         let has_readers = self.sealed_for().is_some()
             && (input == Input::Call || self.policy.demand == Demand::All);
         let is_unwrapped = has_readers && envelopes_in(json.as_bytes()).is_empty();
-        if has_readers && !is_unwrapped {
+        // Wrapping has checked its envelopes. If their seal was renewed since, the caller could not help it.
+        if has_readers && !is_unwrapped && !self.wraps() {
             self.check_input(json).await?;
         }
         // A caller who wraps has named its secret fields, and they may all be null.

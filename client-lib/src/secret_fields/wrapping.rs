@@ -27,7 +27,7 @@ impl Client {
         self.policy.wrap.is_some()
     }
 
-    /// The input with an envelope in each field that the caller has named.
+    /// The input with an envelope in each field that the caller has named. The readers of all its envelopes are checked.
     pub(crate) async fn wrap_fields<'a>(
         &self,
         json: &'a str,
@@ -50,6 +50,9 @@ impl Client {
             let rest = self.clone().with_timeout(self.timeout().saturating_sub(called.elapsed()));
             let prefix = wrap.prefix(&rest.wrapping_organization(called).await?)?;
             rest.check_seal(wrap, &prefix).await?;
+            if !envelopes_in(json.as_bytes()).is_empty() {
+                rest.check_input(json).await?;
+            }
             let (mut envelopes, mut bytes) = (Vec::new(), 0);
             for value in values {
                 let envelope = rest.wrap(&prefix, &wrap.about, value.get()).await?;
