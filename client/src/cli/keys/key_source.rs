@@ -5,6 +5,7 @@ use conclave_client_lib::browse::{BrowseError, Browser};
 use conclave_client_lib::calls::CallFailure;
 use conclave_client_lib::client::{Client, Committed};
 use conclave_client_lib::error::ClientError;
+use conclave_client_lib::for_cli::retry_unavailable;
 use conclave_client_lib::listing;
 use conclave_client_lib::sealing::Protection;
 use conclave_consensus::clients::client::page_reader::Paged;
@@ -101,7 +102,8 @@ impl Part {
         key: &[u8],
         disclosed: Option<&Labels>,
     ) -> Result<Self, BrowseError> {
-        let proof = Browser::open(client).await?.value_proof(key).await?;
+        let fetch = || async { Browser::open(client).await?.value_proof(key).await };
+        let proof = retry_unavailable(client, fetch).await?;
         let mut facts = proof.verify(client.genesis()).map_err(ClientError::unreadable)?;
         let (height, proof) = (facts.block.header().height.0, AnyReceipt::Value(proof));
         let stored = facts.entry.as_ref().map(|entry| entry.value.as_slice());
