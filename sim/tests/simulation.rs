@@ -8,6 +8,7 @@ use conclave_sim::coverage::{Coverage, kinds};
 use conclave_sim::hunt::{Hunt, Until, hunt};
 use conclave_sim::operators::Wish;
 use conclave_sim::plan::short::Length;
+use conclave_sim::plan::unequal::Unequal;
 use conclave_sim::plan::{Attackers, Fault, Options, Plan, RunKind, StoryChoice, Switch, long};
 use conclave_sim::{run, story};
 use std::collections::BTreeSet;
@@ -47,7 +48,8 @@ fn raft_keeps_every_property_in_every_seed_of_its_suite() {
     let jobs = std::thread::available_parallelism().map_or(1, usize::from);
     let options = Options { protocol: Protocol::Raft, ..Options::default() };
     let until = Until::Seeds(RAFT_SEEDS);
-    let found = hunt(&Hunt { from: 0, until, jobs, options, stop_at_first: false }, &|_| ());
+    let far = Options { unequal: Some(Unequal::FarLeader), ..options.clone() };
+    let mut found = hunt(&Hunt { from: 0, until, jobs, options, stop_at_first: false }, &|_| ());
     let lines: Vec<String> = found
         .findings
         .iter()
@@ -59,6 +61,10 @@ fn raft_keeps_every_property_in_every_seed_of_its_suite() {
         })
         .collect();
     assert!(lines.is_empty(), "{}", lines.join("\n"));
+    let until = Until::Seeds(STORY_SEEDS);
+    let aimed = hunt(&Hunt { from: 0, until, jobs, options: far, stop_at_first: false }, &|_| ());
+    assert!(aimed.findings.is_empty(), "a far leader: {:?}", aimed.findings);
+    found.coverage.add(aimed.coverage.reached());
     let missing = found.coverage.missing();
     let missing: Vec<_> = missing
         .iter()
@@ -81,7 +87,7 @@ fn the_relatives_of_raft_keep_every_property_in_every_seed_of_their_suite() {
 /// Seeds of the suite for Tendermint.
 const TENDERMINT_SEEDS: u64 = 600;
 
-/// Seeds for each story of Tendermint, without other faults.
+/// Seeds for each story or feature whose marks the suites seldom reach.
 const STORY_SEEDS: u64 = 8;
 
 #[test]
@@ -94,7 +100,8 @@ fn tendermint_keeps_every_property_in_every_seed_of_its_suite_and_in_its_stories
         (Options { protocol: suite.protocol, ..options }, STORY_SEEDS)
     });
     let mut coverage = Coverage::default();
-    for (options, seeds) in told.chain([(suite.clone(), TENDERMINT_SEEDS)]) {
+    let slow = Options { slow_links: Switch::Always, ..suite.clone() };
+    for (options, seeds) in told.chain([(slow, STORY_SEEDS), (suite.clone(), TENDERMINT_SEEDS)]) {
         let (story, until) = (options.story, Until::Seeds(seeds));
         let found = hunt(&Hunt { from: 0, until, jobs, options, stop_at_first: false }, &|_| ());
         assert!(found.findings.is_empty(), "{story:?}: {:?}", found.findings);
