@@ -7,7 +7,7 @@ use crate::clients::client::client_session::tests::{Cluster, executed, node_stat
 use crate::clients::frames::client_wire::{ClientFrame, NodeFrame};
 use crate::common::epoch_chain::EpochChain;
 use crate::common::membership::Limits;
-use crate::common::message::SignedRequest;
+use crate::common::message::{RequestBody, SignedRequest};
 use crate::common::outcome::{Outcome, Refusal};
 use crate::common::types::SessionId;
 use crate::common::wire::{self, FRAME_BYTES_MAX};
@@ -230,7 +230,8 @@ fn a_request_is_not_resent_over_a_connection_that_has_not_acknowledged_it() {
 /// Makes a call in a session that others are about to evict, and returns the probe that it waits for.
 fn probe(scene: &mut Scene) -> Vec<SignedRequest> {
     scene.other_process_opens(1 + OPEN_MAX / 2, &[1, 2]);
-    assert!(scene.take_sent().is_empty(), "an idle client spends no block");
+    let is_quiet = scene.take_sent().is_empty() && !scene.core.wants_session();
+    assert!(is_quiet, "an idle client spends no block");
     scene.call([7], SMALL, 60_000);
     let sent = scene.take_sent();
     let operations = Vec::from_iter(sent.iter().map(SignedRequest::operations));
@@ -256,6 +257,8 @@ fn a_write_goes_into_a_new_session_if_the_probe_finds_the_old_one_closed() {
     scene.core.open_session(None, None, [2; 16], 0);
     scene.go_on();
     let opening = scene.take_sent();
+    let body = RequestBody::OpenSession { opened: 1, close: None, nonce: [2; 16] };
+    assert_eq!(opening[0].request().body, body);
     scene.answer_with(&opening, &opened(40));
     let sent = scene.take_sent();
     assert_eq!((callers(&sent), sent[0].key().session), (vec![7], SessionId(40)));
