@@ -132,13 +132,14 @@ impl<E: Hooks> Core<E> {
             core.ask_decided(rival, after);
         }
         let (fetcher, timing) = core.timed_fetcher();
-        let is_idle =
+        let is_urgent =
             !fetcher.waits_for_link(timing) && (core.is_stalled() || engine.hurries_to_catch_up());
-        Self::ask_next(engine, is_idle);
+        Self::ask_next(engine, is_urgent);
     }
 
-    /// Asks for the next run. Peers that are only a little ahead are asked only if nothing arrives by itself.
-    fn ask_next(engine: &mut E, idle: bool) {
+    /// Asks for the next run. Peers that are only a little ahead are asked only if it is urgent: nothing arrives by itself, or the
+    /// engine hurries.
+    fn ask_next(engine: &mut E, is_urgent: bool) {
         let (here, leader) = (Self::decided_here(engine), engine.leader());
         let core = engine.core_mut();
         // The ledger may execute more slowly than batches come.
@@ -155,7 +156,7 @@ impl<E: Hooks> Core<E> {
             (report.epoch == core.epoch() || report.epoch > core.epoch() && !is_empty)
                 && !(lacks_certificate && report.stable.0 > interval)
                 && report.executed > here
-                && (idle || report.executed > here.plus(BODIES_AHEAD))
+                && (is_urgent || report.executed > here.plus(BODIES_AHEAD))
         };
         let promising = core.catch_up.reports().filter(|(_, report)| promises(report));
         let peers = Vec::from_iter(promising.map(|(id, _)| id));
