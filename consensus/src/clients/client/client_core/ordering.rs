@@ -78,7 +78,7 @@ impl<C: Callers> ClientCore<C> {
     }
 
     pub(super) fn submit_waiting(&mut self, now_ms: u64) {
-        if !self.probe_session() {
+        if !self.touch_session() {
             for queue in Queue::ALL {
                 while self.submit_first(queue, now_ms) {}
             }
@@ -93,7 +93,7 @@ impl<C: Callers> ClientCore<C> {
 
     /// Finds out with an empty transaction whether a session that is near its eviction is still open, unless a request without a
     /// caller does that already. Returns whether the calls have to wait for the reply.
-    fn probe_session(&mut self) -> bool {
+    fn touch_session(&mut self) -> bool {
         let request_bytes_max = self.settings.limits.request_bytes_max as usize;
         let is_needed = self.waiting.len() > 0 && self.sent.is_empty();
         let Some(session) = self.session.as_mut().filter(|_| is_needed) else { return false };
@@ -238,7 +238,7 @@ impl<C: Callers> ClientCore<C> {
         if tickets.is_empty() {
             self.session = None;
         }
-        // The calls wait for an opening or a probe, which has no caller of its own.
+        // The calls wait for an opening or a touch, which has no caller of its own.
         if tickets.iter().all(|ticket| !self.sent.contains_key(ticket)) {
             self.fail_waiting(&failure);
         }

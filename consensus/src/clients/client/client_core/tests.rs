@@ -3,6 +3,7 @@
 #![allow(clippy::wildcard_enum_match_arm, reason = "tests pick one kind of effect out of many")]
 
 use super::*;
+use crate::clients::client::client_session::ClientConfig;
 use crate::clients::client::client_session::tests::{Cluster, executed, node_status, opened};
 use crate::clients::frames::client_wire::{ClientFrame, NodeFrame};
 use crate::common::epoch_chain::EpochChain;
@@ -15,6 +16,8 @@ use crate::execution::kv::Transaction;
 use crate::execution::sessions::OPEN_MAX;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::versions::WireProtocol;
+use conclave_crypto::{ExternalSigner, SecretKey, Signature, SigningError};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 const SMALL: usize = 1_000;
 const LARGE: usize = 64 << 10;
@@ -45,8 +48,12 @@ struct Scene {
 
 impl Scene {
     fn new() -> Self {
+        Self::with_key(SecretKey::from_seed([99; 32]))
+    }
+
+    fn with_key(key: SecretKey) -> Self {
         let cluster = Cluster::new();
-        let session = cluster.config();
+        let session = ClientConfig { key: Arc::new(key), ..cluster.config() };
         let chain =
             EpochChain::of_members(session.cluster, &session.membership, session.faults).unwrap();
         let limits = Arc::new(Limits::default());
@@ -227,8 +234,8 @@ fn a_request_is_not_resent_over_a_connection_that_has_not_acknowledged_it() {
     assert_eq!(scene.sent.len(), 4, "the replicas may have discarded it");
 }
 
-/// Makes a call in a session that others are about to evict, and returns the probe that it waits for.
-fn probe(scene: &mut Scene) -> Vec<SignedRequest> {
+/// Makes a call in a session that others are about to evict, and returns the touch that it waits for.
+fn touch(scene: &mut Scene) -> Vec<SignedRequest> {
     scene.other_process_opens(1 + OPEN_MAX / 2, &[1, 2]);
     let is_quiet = scene.take_sent().is_empty() && !scene.core.wants_session();
     assert!(is_quiet, "an idle client spends no block");
@@ -240,19 +247,19 @@ fn probe(scene: &mut Scene) -> Vec<SignedRequest> {
 }
 
 #[test]
-fn a_write_waits_for_the_probe_of_a_session_that_others_are_about_to_evict() {
+fn a_write_waits_for_the_touch_of_a_session_that_others_are_about_to_evict() {
     let mut scene = Scene::new();
-    let probe = probe(&mut scene);
-    scene.answer(&probe);
+    let touch = touch(&mut scene);
+    scene.answer(&touch);
     let sent = scene.take_sent();
     assert_eq!((callers(&sent), sent[0].key().session), (vec![7], SessionId(1)));
 }
 
 #[test]
-fn a_write_goes_into_a_new_session_if_the_probe_finds_the_old_one_closed() {
+fn a_write_goes_into_a_new_session_if_the_touch_finds_the_old_one_closed() {
     let mut scene = Scene::new();
-    let probe = probe(&mut scene);
-    scene.answer_with(&probe, &Outcome::Refused(Refusal::NotOpen(SessionId(1))));
+    let touch = touch(&mut scene);
+    scene.answer_with(&touch, &Outcome::Refused(Refusal::NotOpen(SessionId(1))));
     assert!(scene.take_sent().is_empty() && scene.core.wants_session());
     scene.core.open_session(None, None, [2; 16], 0);
     scene.go_on();
@@ -263,6 +270,43 @@ fn a_write_goes_into_a_new_session_if_the_probe_finds_the_old_one_closed() {
     let sent = scene.take_sent();
     assert_eq!((callers(&sent), sent[0].key().session), (vec![7], SessionId(40)));
     assert_eq!(scene.failed, []);
+}
+
+/// The holder of an external key, who signs unless it is locked.
+struct Agent {
+    is_locked: Arc<AtomicBool>,
+}
+
+impl Agent {
+    fn key() -> SecretKey {
+        SecretKey::from_seed([99; 32])
+    }
+}
+
+impl ExternalSigner for Agent {
+    fn sign(&self, message: &[u8]) -> Result<Signature, SigningError> {
+        if self.is_locked.load(Ordering::Relaxed) {
+            return Err(SigningError("locked".to_owned()));
+        }
+        Self::key().try_sign(message)
+    }
+}
+
+#[test]
+fn a_write_fails_at_once_if_the_touch_cannot_be_signed_and_the_next_one_touches_again() {
+    let is_locked = Arc::new(AtomicBool::new(false));
+    let agent = Agent { is_locked: Arc::clone(&is_locked) };
+    let mut scene = Scene::with_key(SecretKey::external(Agent::key().public(), agent).unwrap());
+    scene.other_process_opens(1 + OPEN_MAX / 2, &[1, 2]);
+    is_locked.store(true, Ordering::Relaxed);
+    scene.call([6], SMALL, 60_000);
+    assert!(scene.take_sent().is_empty());
+    assert_eq!(scene.failed, [(6, Failure::Signing(SigningError("locked".to_owned())))]);
+
+    is_locked.store(false, Ordering::Relaxed);
+    let touch = touch(&mut scene);
+    scene.answer(&touch);
+    assert_eq!(callers(&scene.take_sent()), [7]);
 }
 
 #[test]

@@ -1,11 +1,11 @@
 //! Notices that the ledger will soon close an idle session to make room for newer ones of the same key.
 //!
 //! A closed session has forgotten what it executed, so a write that it refuses has an unknown outcome. Such a session
-//! is therefore probed before a write is sent. Replacing it unasked would be no cheaper, and many idle processes that wake together
-//! would compete for their new sessions until their key is throttled.
+//! is therefore *touched* with an empty transaction before a write is sent. Replacing it unasked would be no cheaper, and many idle
+//! processes that wake together would compete for their new sessions until their key is throttled.
 //!
 //! Replicas send the replies to an OpenSession to every connection of that key, and sessions are numbered in the order of their
-//! opening. So a process can count the sessions that others open. The count needs no proof, because a probe costs only one block.
+//! opening. So a process can count the sessions that others open. The count needs no proof, because a touch costs only one block.
 
 use super::ClientSession;
 use crate::common::message::ResultEntry;
