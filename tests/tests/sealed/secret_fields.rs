@@ -158,6 +158,20 @@ fn a_wrapped_call_is_repeated_only_with_the_same_values_and_one_gateway_serves_a
     call(&plain, &format!("{wrap} --sealed-for umbrella"))
         .exits(3)
         .says(&["'umbrella' could not read"]);
+    // The client's own envelope for globex reaches the application, which refuses it. The caller's envelope for acme is withheld.
+    let for_acme = sh("client 2 sealed wrap initech/acme/ --about acme/7 1").succeeds().json();
+    let for_globex = "--wrap rate --about acme/7 --sealed-for globex --under initech/globex";
+    call(&plain, &format!("{for_globex} --dry-run")).exits(4);
+    for input in [
+        json!({"bid": {"id": "acme/7", "rate": for_acme}}),
+        json!({"bid": {"id": "acme/7", "rate": 1, "note": for_acme}}),
+    ] {
+        for how in ["", "--dry-run", "--idempotency-key own"] {
+            call(&input.to_string(), &format!("{for_globex} {how}"))
+                .exits(3)
+                .says(&["also sealed for [\"acme\"]"]);
+        }
+    }
     call(&plain, &format!("{wrap} --dry-run")).succeeds();
     // The explanation of a refusal sends the input again.
     call(&plain.replace("\"acme/7\"", "7"), wrap).exits(4).says(&["bid.id: invalid type"]);
