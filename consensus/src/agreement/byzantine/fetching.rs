@@ -41,7 +41,7 @@ impl<E: Hooks> Core<E> {
 
     // ---- one missing batch -----------------------------------------------------------------
 
-    /// Asks the next peer for a batch if that is due: those that have voted for it first, the leader after all others that run.
+    /// Asks the next peer for a batch if that is due: those that have voted for it first, the leader after all others that are connected.
     pub(crate) fn fetch_batch(
         &mut self,
         (sequence, digest): (Sequence, Digest),
@@ -50,7 +50,7 @@ impl<E: Hooks> Core<E> {
         search: &mut Search,
     ) {
         let mut peers = Vec::from_iter(self.membership.ids().filter(|peer| *peer != self.id));
-        let is_gone = |peer| self.stopped.contains(&peer);
+        let is_gone = |peer| self.timeout.disconnected.contains(&peer);
         peers.sort_by_key(|peer| (is_gone(*peer), Some(*peer) == leader, !voters.contains(peer)));
         let (fetcher, timing) = self.timed_fetcher();
         if let Some(peer) = fetcher.ask_for_batch(timing, &peers, search) {
