@@ -9,7 +9,9 @@ use crate::random::Random;
 use conclave_consensus::common::join::Join;
 use conclave_consensus::common::roster::Stage;
 use conclave_consensus::common::types::{ClientId, ReplicaId};
-use conclave_consensus::execution::governance::{Closing, Motion, Operation, Reply, extended};
+use conclave_consensus::execution::governance::{
+    Closing, Denial, Motion, Operation, Reply, extended,
+};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
 use std::collections::VecDeque;
@@ -185,6 +187,10 @@ impl Errand {
                 Some(open) => (vec![open.proposer], Operation::ShowEvidence(open.id).encode()),
                 None => return Progress::Done,
             },
+            // A recovery has written under the prefix since the proposal was made.
+            (Step::Pass, Some(Some(Reply::Denied(Denial::PrefixHasKeys)))) => {
+                return Progress::Over;
+            }
             (Step::Pass, _) => {
                 let Some(open) = open else {
                     let closed =
