@@ -29,8 +29,14 @@ pub(super) const ALL: &[Mistake] = &[
         &[Shape { protocol: Protocol::Tendermint, ..of(RollingRestart) }],
     ),
     mistake(
+        "return-without-quorum",
+        "a replica gets its turns back from the first peer that reaches it, while the others skip them",
+        &[HANDS_OVER],
+        &[Shape { protocol: Protocol::Tendermint, ..of(RollingRestart) }],
+    ),
+    mistake(
         "returning-replica-waits-to-fetch",
-        "a replica votes after its start while it is still a few blocks behind",
+        "a replica that has started waits before it fetches a few missing blocks",
         &[HANDS_OVER],
         &[Shape { protocol: Protocol::Tendermint, ..of(RollingRestart) }],
     ),

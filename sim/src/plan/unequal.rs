@@ -227,6 +227,14 @@ fn restart_in_turn(plan: &mut Plan, random: &mut Random) {
         let at = SETTLED + u64::from(id) * 4 * SECOND + random.below(SECOND);
         plan.faults.push((at, Fault::PrepareStop { id }));
         plan.faults.push((at + SECOND / 20, Fault::Stop { id, down: SECOND }));
+        // Replicas with a lower id dial it, and some of them are pausing between two attempts.
+        for late in (0..id).filter(|_| random.chance(600)) {
+            for (from, to) in [(late.into(), id.into()), (id.into(), late.into())] {
+                plan.faults.push((at + SECOND / 2, Fault::Cut { from, to }));
+            }
+        }
+        // The links return just before the next attempt to connect.
+        plan.faults.push((at + SECOND / 20 + SECOND + random.below(10) * SECOND / 10, Fault::Mend));
     }
     plan.heal_at = SETTLED + u64::from(plan.n + 1) * 4 * SECOND;
     plan.clients = vec![steady(plan.heal_at / pause, pause, 4, 0)];

@@ -80,10 +80,12 @@ impl<E: Hooks> Core<E> {
         self.now_ms.saturating_sub(self.delivered_ms) >= self.stalled_ms()
     }
 
-    /// Whether f+1 peers, and so a correct one, have reported more decided batches than these.
-    pub(crate) fn peers_are_above(&self, decided: Sequence) -> bool {
-        let above = self.catch_up.reports().filter(|(_, report)| report.decided > decided);
-        above.count() >= self.sizes().f_plus_one()
+    /// Whether this replica and the voters that have lately reported at most these decided batches are a quorum.
+    pub(crate) fn is_level_with_quorum(&self, decided: Sequence) -> bool {
+        let is_level = |id: &ReplicaId| {
+            *id == self.id || self.recent_report(*id).is_some_and(|it| it.decided <= decided)
+        };
+        self.membership.ids().filter(is_level).count() >= self.sizes().quorum()
     }
 
     /// The time without progress after which a replica is stalled, and the pause between its reports from then on. Help must come

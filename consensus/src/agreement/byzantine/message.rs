@@ -28,7 +28,8 @@ pub struct Report {
     pub epoch: Epoch,
     /// The view it is in or changes to, or its round.
     pub view: View,
-    /// Whether it votes in that view: false while it changes to it.
+    /// Whether it votes in that view: false while it changes to it. With Tendermint, false from its start until it has
+    /// caught up with a quorum.
     pub active: bool,
     /// h: its stable checkpoint.
     pub stable: Sequence,

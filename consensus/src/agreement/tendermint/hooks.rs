@@ -28,7 +28,7 @@ impl Hooks for Tendermint {
     }
 
     fn describe_view(&self, report: &mut Report) {
-        (report.view, report.active) = (self.round(), true);
+        (report.view, report.active) = (self.round(), self.is_back);
     }
 
     fn decision(&self, height: Sequence) -> Option<(&CommitCertificate, &Arc<Batch>)> {
@@ -108,7 +108,7 @@ impl Hooks for Tendermint {
     }
 
     fn hurries_to_catch_up(&self) -> bool {
-        self.is_returning() && !mistake!("returning-replica-waits-to-fetch")
+        !self.is_back && self.core.is_voter() && !mistake!("returning-replica-waits-to-fetch")
     }
 
     fn restart_requests(&mut self) {

@@ -100,13 +100,13 @@ pub struct Tendermint {
     /// The reservation that the start found. Up to this height, votes of round 0 may have been cast before.
     found_reserved: Sequence,
     newest: NewestVotes,
-    /// The members that let a propose timeout end or have stopped, and have not voted since.
+    /// The members that let a propose timeout end or have stopped, and are not back yet.
     absent: Arc<BTreeSet<ReplicaId>>,
     /// Those of them that are absent only because they have stopped.
     away: BTreeSet<ReplicaId>,
     stop: Option<Stop>,
-    /// The height up to which this replica has announced that it is back. `None` once it has signed.
-    announced: Option<Sequence>,
+    /// Whether this replica has caught up with a quorum since its start. Its STATUS says so.
+    is_back: bool,
     fetches: BTreeMap<(Sequence, Digest), Search>,
     /// How many bytes this replica's next batch may have.
     pace: Pace,

@@ -89,7 +89,10 @@ impl Tendermint {
     /// Notes that a member votes, however late. Otherwise a slow one would never get its turn again.
     fn heard(&mut self, member: ReplicaId) {
         self.core.forget_unable(member);
-        if self.absent.contains(&member) && !mistake!("absent-for-ever") {
+        if self.absent.contains(&member)
+            && !self.is_returning(member)
+            && !mistake!("absent-for-ever")
+        {
             reached!("an absent proposer is back");
             Arc::make_mut(&mut self.absent).remove(&member);
         }

@@ -116,7 +116,7 @@ impl Tendermint {
             away: Default::default(),
             overtaken: None,
             stop: None,
-            announced: Some(core.delivered),
+            is_back: false,
             fetches: BTreeMap::new(),
             pace: Pace::new(core.limits.batch_bytes_max, 1),
             checkpoint_lag: CheckpointLag::new(&core.limits, core.limits.window),

@@ -79,7 +79,6 @@ impl Tendermint {
         let statement = self.statement(digest);
         assert!(self.position.is_before(kind, &statement), "a vote below the position: {self}");
         self.position.advance(kind, &statement);
-        self.announced = None;
         let is_covered = (self.position.reserves(kind, &statement)
             && !mistake!("reservation-unused"))
             || (kind != PRECOMMIT

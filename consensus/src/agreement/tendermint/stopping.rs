@@ -1,13 +1,17 @@
 //! Planned stops, which cost the other replicas no timeout.
 //!
 //! A replica that stops finishes the height at which it has signed: if its proposal or vote reached only some peers, their prevotes
-//! could split. The others skip its turns until it is back and has caught up.
+//! could split. The others skip its turns until it says that it is back. Only the replica itself can tell: its peers
+//! dial it one by one, and if the first of them waited for its proposal while the rest skipped it, their prevotes would split too.
 
 use super::Tendermint;
 use crate::agreement::byzantine::{Core, Laggard};
-use crate::common::types::Sequence;
+use crate::common::types::{ReplicaId, Sequence};
 use conclave_crypto::{mistake, reached};
 use std::sync::Arc;
+
+/// The heights by which a member that is back may lag, since they ended while its STATUS travelled.
+const RETURN_LAG_MAX: u64 = 2;
 
 /// A stop that this replica has been told of.
 pub(super) struct Stop {
@@ -47,27 +51,30 @@ impl Tendermint {
         }
     }
 
-    /// Whether this is a voter that has not signed since its start. The others may still skip its turns.
-    pub(super) fn is_returning(&self) -> bool {
-        self.announced.is_some() && self.core.is_voter()
-    }
-
-    /// Sends STATUS as soon as a returning replica has caught up. Otherwise its proposal could split the others' prevotes.
+    /// Sends STATUS as soon as this replica has caught up with a quorum.
     pub(super) fn announce_return(&mut self) {
-        if !self.is_returning() || mistake!("return-announced-late") {
-            return;
-        }
-        let decided = Core::decided_here(self);
-        if Some(decided) > self.announced && !self.core.peers_are_above(decided) {
-            self.announced = Some(decided);
-            Core::report(self);
+        if !self.is_back && self.core.is_level_with_quorum(Core::decided_here(self)) {
+            self.is_back = true;
+            if !mistake!("return-announced-late") {
+                Core::report(self);
+            }
         }
     }
 
-    /// Gives a member its turns back once it has caught up after a stop. In an idle cluster it has no occasion to vote.
+    /// Whether this member says that it is not back yet. It stays absent then, even if it votes.
+    pub(super) fn is_returning(&self, member: ReplicaId) -> bool {
+        self.core.recent_report(member).is_some_and(|report| !report.active)
+            && !mistake!("return-without-quorum")
+    }
+
+    /// Gives a member its turns back once it is back from a stop. In an idle cluster it has no occasion to vote.
     pub(super) fn on_return(&mut self, peer: &Laggard<'_>) {
-        if peer.report.decided >= self.decided_through() && self.away.remove(&peer.id) {
+        // Earlier releases say at once that they are back.
+        let is_near = peer.report.decided.plus(RETURN_LAG_MAX) >= self.decided_through();
+        if is_near && !self.is_returning(peer.id) && self.away.remove(&peer.id) {
             Arc::make_mut(&mut self.absent).remove(&peer.id);
+            // It may have connected in the middle of a height, and the next turn may be its own.
+            self.help_stalled(peer);
         }
     }
 }
