@@ -93,6 +93,8 @@ fn old_disks_give_up<E: Clustered>(wipe: fn(&mut Cluster<E>, u16, u64), has_sync
     cluster.run_until("the request is executed", |it| it.executed(0) == 1);
 
     [0, 2, 3].into_iter().for_each(|id| cluster.kill(id));
+    // Votes that are still in flight must not reach 1.
+    cluster.run_ms(200);
     cluster.down.extend(old);
     (1..4).for_each(|id| cluster.start(id));
     (1..4).for_each(|id| cluster.ask(id, 1, 1));
