@@ -20,6 +20,8 @@ pub(super) struct Model {
     pub closed: Vec<KeyRange>,
     pub sealed: Vec<KeyRange>,
     keys: Keys,
+    /// The keys of applications that have outlived their lease. They still name its id, which may be granted again.
+    outlived: BTreeSet<Vec<u8>>,
     /// The keys at the switch.
     first: Keys,
     events: BTreeMap<Revision, Vec<Event>>,
@@ -70,6 +72,7 @@ impl Model {
     pub(super) fn commit(&mut self, writes: Writes) {
         let (revision, mut events) = (Revision(self.revision.0 + 1), Vec::new());
         for (key, entry) in writes {
+            self.outlived.remove(&key);
             let (kind, previous) = match &entry {
                 Some(entry) => (EventKind::Put, self.keys.insert(key.clone(), entry.clone())),
                 None => (EventKind::Delete, self.keys.remove(&key)),
@@ -89,8 +92,10 @@ impl Model {
     /// Removes a lease, and its keys in one revision.
     pub(super) fn end(&mut self, lease: LeaseId) {
         self.leases.remove(&lease);
-        let open = self.keys_of(lease).into_iter().filter(|key| !self.is_closed(key));
-        self.commit(open.map(|key| (key, None)).collect());
+        let (closed, open): (Vec<_>, Vec<_>) =
+            self.keys_of(lease).into_iter().partition(|key| self.is_closed(key));
+        self.outlived.extend(closed);
+        self.commit(open.into_iter().map(|key| (key, None)).collect());
     }
 
     /// Closes an application's prefix, and perhaps that of its events.
@@ -107,7 +112,7 @@ impl Model {
     /// The keys of a lease, in order.
     pub(super) fn keys_of(&self, lease: LeaseId) -> Vec<Vec<u8>> {
         let leased = self.keys.values().filter(|entry| entry.lease == Some(lease));
-        leased.map(|entry| entry.key.clone()).collect()
+        leased.map(|entry| entry.key.clone()).filter(|key| !self.outlived.contains(key)).collect()
     }
 
     /// The entries of a range at a revision, found by playing the changes forwards.
