@@ -5,9 +5,10 @@
 use crate::common;
 
 use common::cluster::PbftCluster;
-use common::fixture::TICK_MS;
+use common::fixture::{TICK_MS, limits};
 use conclave_consensus::agreement::engine::Engine;
 use conclave_consensus::agreement::pbft::message::{Message, Report, Vote};
+use conclave_consensus::common::membership::Limits;
 use conclave_consensus::common::types::{Epoch, Sequence, View};
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -202,6 +203,26 @@ fn a_proposal_above_the_window_waits_for_the_checkpoint_that_opens_it() {
     network.send(0, 3, &checkpoint);
     network.run_ms(50);
     assert!(prepared.get(), "the proposal was dropped");
+}
+
+/// A replica signs no CHECKPOINT that is stable already. So a liar that withholds its own can leave the primary without a quorum.
+#[test]
+fn a_primary_with_a_full_window_asks_for_the_stable_checkpoint_before_it_is_suspected() {
+    // Shorter than the usual pause between two STATUS.
+    let timeout_ms = 200;
+    let limits = Limits { view_change_timeout_ms: timeout_ms, ..limits() };
+    let mut network = PbftCluster::with_limits(4, 12, limits);
+    network.run_ms(300);
+    network.filter =
+        Some(Box::new(|_, _, to, message| to != 0 || !matches!(message, Message::Checkpoint(_))));
+    for number in 1..=3 * network.genesis.limits.window {
+        let asked = network.now;
+        network.ask_all(1, number);
+        all_executed(&mut network, number as usize);
+        let waited_ms = network.now - asked;
+        assert!(waited_ms < timeout_ms / 2, "request {number} waited {waited_ms} ms");
+    }
+    assert_eq!(views(&network), [0; 4]);
 }
 
 #[test]
