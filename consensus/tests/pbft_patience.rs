@@ -1,10 +1,13 @@
-//! Tests that a primary cannot hold up replies by a frame that never ends.
+//! Tests that a backup waits neither for a frame that never ends, nor for a peer that is gone.
 
 use crate::common::cluster::PbftCluster;
+use conclave_consensus::agreement::engine::To;
 use conclave_consensus::agreement::links::Links;
 use conclave_consensus::agreement::pbft::message::Message;
 use conclave_consensus::common::in_flight::Payload;
 use conclave_consensus::common::types::ReplicaId;
+use std::cell::RefCell;
+use std::rc::Rc;
 
 /// Links on which so many bytes of a frame have come from the primary.
 struct Junk(u64);
@@ -45,4 +48,39 @@ fn a_backup_stops_waiting_for_arriving_bytes_once_a_peer_suspects_the_primary() 
     network.ask_all(1, 1);
     assert_eq!(run(&mut network, timeout_ms / 2), 1);
     assert!(run(&mut network, timeout_ms) >= 2, "the client has too few replies");
+}
+
+/// Idle links to all but this replica.
+struct Without(ReplicaId);
+
+impl Links for Without {
+    fn is_connected(&self, peer: ReplicaId) -> bool {
+        peer != self.0
+    }
+
+    fn is_in_flight(&self, _: ReplicaId, _: &Payload) -> bool {
+        false
+    }
+}
+
+#[test]
+fn a_missing_batch_is_asked_of_a_disconnected_voter_last() {
+    let mut network = PbftCluster::new(4, 2);
+    network.run_ms(300);
+    let asked = Rc::new(RefCell::new(Vec::new()));
+    let seen = Rc::clone(&asked);
+    network.watcher = Some(Box::new(move |_, from, to, message| {
+        if let (1, To::One(peer), Message::FetchBatch { .. }) = (from, to, message) {
+            seen.borrow_mut().push(peer.0);
+        }
+    }));
+    network.kill(2);
+    let backup = network.nodes.get_mut(&1).expect("replica 1 runs");
+    backup.replica.host.observe_links(&Without(ReplicaId(2)));
+    let (forge, digest) = (network.forge(), network.batch(1, 1).digest());
+    for by in [2, 3] {
+        network.send(by, 1, &forge.prepare(by, 0, 1, digest));
+    }
+    network.run_until("all peers are asked", |_| asked.borrow().len() >= 3);
+    assert_eq!(asked.borrow()[..3], [3, 0, 2]);
 }
