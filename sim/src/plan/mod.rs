@@ -123,6 +123,9 @@ const LATE_PERMILLE: u64 = 120;
 /// Interval between two Rejoins of one replica, where a liar needs its Rejoins to be refused. Milliseconds.
 const LONG_INTERVAL_MS: u64 = 10_000;
 
+/// The pause between two attempts of replicas to connect over a link that is cut, microseconds.
+pub(crate) const RECONNECT: u64 = 100_000;
+
 /// Runs of a thousand that use real signatures.
 const REAL_SIGNATURES_PERMILLE: u64 = 50;
 

@@ -1,7 +1,7 @@
 //! The plans in which clients or members are unequal, and nothing else is wrong. Their limits and times are those of real clusters.
 
 use super::short::Length;
-use super::{Attackers, Fault, Options, Plan};
+use super::{Attackers, Fault, Options, Plan, RECONNECT};
 use crate::client::{Habit, Load};
 use crate::fabric::Conditions;
 use crate::random::Random;
@@ -234,7 +234,7 @@ fn restart_in_turn(plan: &mut Plan, random: &mut Random) {
             }
         }
         // The links return just before the next attempt to connect.
-        plan.faults.push((at + SECOND / 20 + SECOND + random.below(10) * SECOND / 10, Fault::Mend));
+        plan.faults.push((at + SECOND / 20 + SECOND + random.below(10) * RECONNECT, Fault::Mend));
     }
     plan.heal_at = SETTLED + u64::from(plan.n + 1) * 4 * SECOND;
     plan.clients = vec![steady(plan.heal_at / pause, pause, 4, 0)];

@@ -39,7 +39,7 @@ use super::history::History;
 use super::keys;
 use super::node::{Ended, Loss, Node};
 use super::plan::unequal::Unequal;
-use super::plan::{Fault, Plan};
+use super::plan::{Fault, Plan, RECONNECT};
 use super::random::Random;
 use super::story::{Next, Story};
 use crate::adversary::{change_pipeliner, splicer};
@@ -612,7 +612,7 @@ impl<E: Simulated> World<E> {
         }
         let (one, other) = (usize::from(at), usize::from(peer));
         if self.fabric.links.is_cut(one, other) || self.fabric.links.is_cut(other, one) {
-            return self.fabric.schedule(100_000, Event::Connected { at, peer, boot });
+            return self.fabric.schedule(RECONNECT, Event::Connected { at, peer, boot });
         }
         self.with(at, |node, fabric| node.connected(fabric, peer));
         self.with(peer, |node, fabric| node.connected(fabric, at));
