@@ -4,7 +4,9 @@
 
 use super::*;
 use crate::clients::client::client_session::ClientConfig;
-use crate::clients::client::client_session::tests::{Cluster, executed, node_status, opened};
+use crate::clients::client::client_session::tests::{
+    Cluster, client_key, executed, node_status, opened,
+};
 use crate::clients::frames::client_wire::{ClientFrame, NodeFrame};
 use crate::common::epoch_chain::EpochChain;
 use crate::common::membership::Limits;
@@ -48,7 +50,7 @@ struct Scene {
 
 impl Scene {
     fn new() -> Self {
-        Self::with_key(SecretKey::from_seed([99; 32]))
+        Self::with_key(client_key())
     }
 
     fn with_key(key: SecretKey) -> Self {
@@ -277,18 +279,12 @@ struct Agent {
     is_locked: Arc<AtomicBool>,
 }
 
-impl Agent {
-    fn key() -> SecretKey {
-        SecretKey::from_seed([99; 32])
-    }
-}
-
 impl ExternalSigner for Agent {
     fn sign(&self, message: &[u8]) -> Result<Signature, SigningError> {
         if self.is_locked.load(Ordering::Relaxed) {
             return Err(SigningError("locked".to_owned()));
         }
-        Self::key().try_sign(message)
+        client_key().try_sign(message)
     }
 }
 
@@ -296,7 +292,7 @@ impl ExternalSigner for Agent {
 fn a_write_fails_at_once_if_the_touch_cannot_be_signed_and_the_next_one_touches_again() {
     let is_locked = Arc::new(AtomicBool::new(false));
     let agent = Agent { is_locked: Arc::clone(&is_locked) };
-    let mut scene = Scene::with_key(SecretKey::external(Agent::key().public(), agent).unwrap());
+    let mut scene = Scene::with_key(SecretKey::external(client_key().public(), agent).unwrap());
     scene.other_process_opens(1 + OPEN_MAX / 2, &[1, 2]);
     is_locked.store(true, Ordering::Relaxed);
     scene.call([6], SMALL, 60_000);

@@ -55,7 +55,7 @@ impl Cluster {
             cluster: self.id,
             membership: self.membership.clone(),
             faults: Faults::Byzantine,
-            key: Arc::new(SecretKey::from_seed([99; 32])),
+            key: Arc::new(client_key()),
             view_change_timeout_ms: TIMEOUT_MS,
         }
     }
@@ -134,6 +134,10 @@ impl Cluster {
         assert_eq!(session.primary(), Some(ReplicaId(0)));
         session
     }
+}
+
+pub(in crate::clients::client) fn client_key() -> SecretKey {
+    SecretKey::from_seed([99; 32])
 }
 
 pub(in crate::clients::client) fn opened(session: u64) -> Outcome {
