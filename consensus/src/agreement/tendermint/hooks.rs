@@ -96,7 +96,7 @@ impl Hooks for Tendermint {
             self.pace = Pace::new(core.limits.batch_bytes_max, 1);
             self.checkpoint_lag = CheckpointLag::new(&core.limits, core.limits.window);
         }
-        // A member that has rejoined is back, although it has had no occasion to vote yet.
+        // A member that has rejoined gets its turns, although it has had no occasion to vote yet.
         let back = core.rejoiner().filter(|_| !mistake!("rejoiner-stays-absent"));
         Arc::make_mut(&mut self.absent)
             .retain(|member| core.membership.contains(*member) && back != Some(*member));

@@ -100,7 +100,7 @@ pub struct Tendermint {
     /// The reservation that the start found. Up to this height, votes of round 0 may have been cast before.
     found_reserved: Sequence,
     newest: NewestVotes,
-    /// The members that let a propose timeout end or have stopped, and are not back yet.
+    /// The members that let a propose timeout end or have stopped. Their turns are skipped.
     absent: Arc<BTreeSet<ReplicaId>>,
     /// Those of them that are absent only because they have stopped.
     away: BTreeSet<ReplicaId>,

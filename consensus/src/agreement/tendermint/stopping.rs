@@ -2,7 +2,7 @@
 //!
 //! A replica that stops finishes the height at which it has signed: if its proposal or vote reached only some peers, their prevotes
 //! could split. The others skip its turns until it says that it is back. Only the replica itself can tell: its peers
-//! dial it one by one, and if the first of them waited for its proposal while the rest skipped it, their prevotes would split too.
+//! connect one by one, and if the first of them waited for its proposal while the rest skipped it, their prevotes would split too.
 
 use super::Tendermint;
 use crate::agreement::byzantine::{Core, Laggard};
