@@ -4,9 +4,10 @@ use super::unequal::of;
 use super::{Mistake, Shape, mistake};
 use crate::check::keeping;
 use crate::plan::unequal::Unequal::{
-    FarLeader, FeignedDistance, LateNomination, NamedLeader, OldRestart, RollingRestart, Transfer,
+    FarLeader, FeignedDistance, HastyRestart, LateNomination, NamedLeader, OldRestart,
+    RollingRestart, Transfer,
 };
-use crate::world::unequal::{HANDS_OVER, KEEPS_LEADER, LEADS_FROM_NEAR, NAMED_LEADS};
+use crate::world::unequal::{ALL_VOTE, HANDS_OVER, KEEPS_LEADER, LEADS_FROM_NEAR, NAMED_LEADS};
 use conclave_config::Protocol;
 
 pub(super) const ALL: &[Mistake] = &[
@@ -15,6 +16,18 @@ pub(super) const ALL: &[Mistake] = &[
         "backups wait for a primary that has closed its connections in order to stop",
         &[HANDS_OVER],
         &[of(OldRestart)],
+    ),
+    mistake(
+        "unwitnessed-stop-counts",
+        "a backup leaves the view alone, for a stop of the primary that its peers have not seen",
+        &[ALL_VOTE],
+        &[of(HastyRestart)],
+    ),
+    mistake(
+        "stop-counts-as-suspect",
+        "a backup takes the primary's stop for part of a quorum, and leaves the view alone",
+        &[ALL_VOTE],
+        &[of(HastyRestart)],
     ),
     mistake(
         "stopped-proposer-awaited",

@@ -66,6 +66,8 @@ pub enum Unequal {
     RollingRestart,
     /// The same, and none hands over, as with release 0.7
     OldRestart,
+    /// All members are restarted within a moment, so that at times no quorum runs
+    HastyRestart,
     /// The leader's operator names the last in turn as its successor; with PBFT the first has crashed
     Transfer,
     /// The leader is far from the others and from the client
@@ -86,6 +88,7 @@ impl Unequal {
             Self::FalseAlarm
             | Self::OneReplyShort
             | Self::OldRestart
+            | Self::HastyRestart
             | Self::FeignedDistance
             | Self::LateNomination => protocol == Protocol::Pbft,
             Self::Transfer | Self::FarLeader | Self::NamedLeader => !protocol.rotates(),
@@ -99,13 +102,14 @@ impl Unequal {
     /// Whether it is about who leads. All replicas then run the newest release, unless the situation says otherwise.
     pub(crate) fn is_of_leaders(self) -> bool {
         use Unequal::{
-            FarLeader, FeignedDistance, LateNomination, NamedLeader, OldRestart, RollingRestart,
-            Transfer,
+            FarLeader, FeignedDistance, HastyRestart, LateNomination, NamedLeader, OldRestart,
+            RollingRestart, Transfer,
         };
         matches!(
             self,
             RollingRestart
                 | OldRestart
+                | HastyRestart
                 | Transfer
                 | FarLeader
                 | NamedLeader
@@ -183,6 +187,7 @@ fn add_load(plan: &mut Plan, unequal: Unequal, random: &mut Random) {
             plan.clients = vec![steady(20, random.between(400, 600) * 1_000, 8, 0)];
         }
         Unequal::RollingRestart | Unequal::OldRestart => restart_in_turn(plan, random),
+        Unequal::HastyRestart => restart_in_haste(plan, random),
         Unequal::Transfer => {
             if plan.protocol == Protocol::Pbft {
                 // In some runs its connections have not timed out yet.
@@ -237,6 +242,19 @@ fn restart_in_turn(plan: &mut Plan, random: &mut Random) {
         plan.faults.push((at + SECOND / 20 + SECOND + random.below(10) * RECONNECT, Fault::Mend));
     }
     plan.heal_at = SETTLED + u64::from(plan.n + 1) * 4 * SECOND;
+    plan.clients = vec![steady(plan.heal_at / pause, pause, 4, 0)];
+}
+
+fn restart_in_haste(plan: &mut Plan, random: &mut Random) {
+    let mut at = SECOND;
+    for id in 0..plan.n {
+        let down = random.between(SECOND / 20, SECOND / 2);
+        plan.faults.push((at, Fault::PrepareStop { id }));
+        plan.faults.push((at + SECOND / 20, Fault::Stop { id, down }));
+        at += random.below(SECOND / 5);
+    }
+    plan.heal_at = at + 8 * SECOND;
+    let pause = *random.pick(&[100_000, 4 * SECOND]);
     plan.clients = vec![steady(plan.heal_at / pause, pause, 4, 0)];
 }
 

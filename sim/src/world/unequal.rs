@@ -18,6 +18,7 @@ pub(crate) const RETURNS_QUICKLY: &str = "a member catches up as fast as its lin
 pub(crate) const TIMEOUTS_RECOVER: &str = "timeouts return to normal";
 pub(crate) const KEEPS_LEADER: &str = "a leader is not replaced for its distance";
 pub(crate) const HANDS_OVER: &str = "a planned stop or transfer pauses writes only briefly";
+pub(crate) const ALL_VOTE: &str = "after planned stops all members vote again";
 pub(crate) const LEADS_FROM_NEAR: &str = "the lead moves to where the quorum is";
 pub(crate) const NAMED_LEADS: &str = "the successor that an operator has named leads";
 
@@ -84,6 +85,11 @@ impl<E: Simulated> World<E> {
             }
             Some(Unequal::RollingRestart | Unequal::OldRestart | Unequal::Transfer) => {
                 self.judge_hand_overs()
+            }
+            Some(Unequal::HastyRestart) => {
+                let idle = self.nodes.iter().filter(|it| it.status().is_none_or(|it| !it.normal));
+                let idle = idle.count() as u64;
+                self.expect_at_most(ALL_VOTE, "the members that cast no votes", idle, 0);
             }
             Some(Unequal::FarLeader) => {
                 let median_ms =

@@ -15,7 +15,7 @@ use crate::agreement::successors::{Fitness, REST_MS};
 use crate::common::types::{ReplicaId, View};
 use conclave_crypto::{mistake, reached};
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A primary waits for its batches in flight for at most the timeout divided by this.
 const DRAIN_DIVISOR: u64 = 8;
@@ -32,6 +32,8 @@ pub(super) struct HandOver {
     pub(super) began_in: Option<View>,
     /// For each member whose nomination has skipped turns, this replica included: from when on another one may.
     skips_from_ms: BTreeMap<ReplicaId, u64>,
+    /// The stopped members whose stop the others may have missed or forgotten, because no quorum has stayed connected since.
+    unwitnessed: BTreeSet<ReplicaId>,
 }
 
 impl Pbft {
@@ -122,11 +124,21 @@ impl Pbft {
             && core.reported_height() <= core.delivered.plus(BODIES_AHEAD)
     }
 
-    /// Whether the primary has stopped without handing over, as those of release 0.7 do. That counts as its SUSPECT, unless too few
-    /// replicas are left to change the view.
+    /// Notes the stops that no quorum has seen. If this replica acted on one when its peers return, it might leave the view alone.
+    pub(super) fn observe_stops(&mut self) {
+        let stopped = &self.core.stopped;
+        if self.core.reaches_quorum() {
+            let stays = |it: &_| stopped.contains(it) && !mistake!("unwitnessed-stop-counts");
+            self.hand_over.unwitnessed.retain(stays);
+        } else {
+            self.hand_over.unwitnessed.clone_from(stopped);
+        }
+    }
+
+    /// Whether a quorum has seen the primary stop without handing over, as those of release 0.7 do.
     pub(super) fn has_primary_stopped(&self) -> bool {
         self.core.stopped.contains(&self.primary())
-            && self.core.reaches_quorum()
+            && !self.hand_over.unwitnessed.contains(&self.primary())
             && !mistake!("stopped-primary-awaited")
     }
 

@@ -307,6 +307,7 @@ impl Engine for Pbft {
 
     fn observe_links(&mut self, links: &dyn Links) {
         self.core.observe_links(links, &mut self.pace);
+        self.observe_stops();
         let Core { id, membership, now_ms, .. } = &self.core;
         let others = membership.ids().filter(|it| it != id);
         self.successors.observe(links, others, membership.sizes().quorum(), *now_ms);

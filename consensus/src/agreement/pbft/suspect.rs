@@ -394,7 +394,7 @@ impl Pbft {
         }
     }
 
-    /// The peers that want to leave this view: they sent a SUSPECT of it or a VIEW-CHANGE for a higher one, or led it and stopped.
+    /// The peers that want to leave this view: they sent a SUSPECT of it or a VIEW-CHANGE for a higher one.
     fn suspecting_peers(&mut self) -> BTreeSet<ReplicaId> {
         let now = self.core.now_ms;
         self.suspicion.heard.retain(|_, (_, until)| {
@@ -406,12 +406,13 @@ impl Pbft {
         });
         let by_suspect = self.suspicion.heard.iter().filter(|(_, (view, _))| *view == self.view);
         let by_change = self.changes.senders_above(self.view);
-        let by_stop = self.has_primary_stopped().then(|| self.primary());
+        // Only this replica may have seen the stop, so it is a reason to suspect, and no part of the quorum.
+        let by_stop = mistake!("stop-counts-as-suspect") && self.has_primary_stopped();
         let id = self.id();
         by_suspect
             .map(|(id, _)| *id)
             .chain(by_change)
-            .chain(by_stop)
+            .chain(by_stop.then(|| self.primary()))
             .filter(|peer| *peer != id)
             .collect()
     }
@@ -451,7 +452,10 @@ impl Pbft {
             Some(Reason::ClockApart)
         } else if suspecting.len() >= joined {
             Some(Reason::Joined)
-        } else if suspecting.contains(&self.primary()) || self.is_successor_missing() {
+        } else if suspecting.contains(&self.primary())
+            || self.has_primary_stopped()
+            || self.is_successor_missing()
+        {
             Some(Reason::PrimaryAsks)
         } else {
             None
