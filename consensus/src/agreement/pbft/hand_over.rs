@@ -124,7 +124,7 @@ impl Pbft {
             && core.reported_height() <= core.delivered.plus(BODIES_AHEAD)
     }
 
-    /// Notes the stops that no quorum has seen. If this replica acted on one when its peers return, it might leave the view alone.
+    /// Notes the stops that the others may have missed. If this replica acted on one when they return, it might leave the view alone.
     pub(super) fn observe_stops(&mut self) {
         let stopped = &self.core.stopped;
         if self.core.reaches_quorum() {
@@ -135,7 +135,7 @@ impl Pbft {
         }
     }
 
-    /// Whether a quorum has seen the primary stop without handing over, as those of release 0.7 do.
+    /// Whether the primary has stopped without handing over, as those of release 0.7 do, and a quorum has stayed connected since.
     pub(super) fn has_primary_stopped(&self) -> bool {
         self.core.stopped.contains(&self.primary())
             && !self.hand_over.unwitnessed.contains(&self.primary())

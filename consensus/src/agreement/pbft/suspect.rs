@@ -406,7 +406,7 @@ impl Pbft {
         });
         let by_suspect = self.suspicion.heard.iter().filter(|(_, (view, _))| *view == self.view);
         let by_change = self.changes.senders_above(self.view);
-        // Only this replica may have seen the stop, so it is a reason to suspect, and no part of the quorum.
+        // The others may not have seen the stop, so it does not count towards the quorum.
         let by_stop = mistake!("stop-counts-as-suspect") && self.has_primary_stopped();
         let id = self.id();
         by_suspect
