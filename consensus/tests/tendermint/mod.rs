@@ -7,6 +7,7 @@
 )]
 
 mod decoding;
+mod full_window;
 mod golden;
 mod peers;
 mod slow_ledger;

@@ -158,11 +158,12 @@ impl Tendermint {
             self.height.round.propose_ms = None;
         }
         self.forward_overdue();
-        // A late proposer may lack the last batch, and fetches it only from peers whose STATUS shows that they have it.
+        // A late proposer may lack the last batch or the stable checkpoint, and gets either only by an exchange of STATUS.
         let waits = self.core.probing()
             || (self.height.round.propose_ms.is_some()
                 && !mistake!("no-status-while-proposal-is-late"))
             || self.core.delivered != self.decided_through()
+            || self.height.number > self.core.high()
             || self.height.tally.senders() > 0;
         Core::tick_catch_up(self, waits);
     }
