@@ -147,7 +147,9 @@ impl Tamperer {
             let signed = if is_attested { &parts.header } else { &made.checkpoint.header };
             let mut claims = parts.claims(signed, is_attested, roles);
             let place = (&parts.header, &made.checkpoint.header);
-            let row = |(kind, row)| claim("a row of a receipt", &(place, format!("{kind:?}")), row);
+            // The request decides whose row it is, and a block can have receipts of several clients.
+            let subject = |kind| (place, parts.entry.request.digest(), format!("{kind:?}"));
+            let row = |(kind, row)| claim("a row of a receipt", &subject(kind), row);
             claims.extend(made.rows.iter().map(row));
             claims.push(claim("the headers above a block", &(place, is_attested), &made.headers));
             Some(claims)
