@@ -50,9 +50,14 @@ impl Outcome {
         encoded.starts_with(&Self::REFUSED)
     }
 
-    /// The session, if this is the encoding of [`Self::Opened`]. Copies no other outcome.
+    /// A session that the client has opened, if this encoded outcome names one. Copies no answer.
     pub(crate) fn opened_session(encoded: &[u8]) -> Option<SessionId> {
-        super::wire::decode(encoded.strip_prefix(&Self::OPENED)?, encoded.len()).ok()
+        if let Some(session) = encoded.strip_prefix(&Self::OPENED) {
+            return super::wire::decode(session, encoded.len()).ok();
+        }
+        let refusal = super::wire::decode(encoded.strip_prefix(&Self::REFUSED)?, encoded.len());
+        let Ok(Refusal::OpenCount { opened }) = refusal else { return None };
+        Some(SessionId(opened))
     }
 }
 

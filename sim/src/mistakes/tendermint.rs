@@ -3,6 +3,7 @@
 use super::{FAULTS, Mistake, Shape, Who, mistake, told, with};
 use crate::check::proofs;
 use crate::check::tendermint::turns;
+use crate::plan::Switch;
 use crate::plan::short::Length;
 use crate::story::rounds::{PROMPT, THRIFTY};
 use conclave_config::Protocol;
@@ -26,6 +27,15 @@ const fn against(attack: &'static str) -> Shape {
 /// Up to two liars of seven pass the lead to each other.
 const NEIGHBOURS: Shape =
     Shape { replicas: Some(7), length: Length::Short, ..against("turn-rejoiner") };
+
+/// A liar replays old requests into slow batches, and clients do nothing but write.
+const REPLAYED: Shape = Shape {
+    calm: false,
+    hasty: true,
+    changes: Switch::Never,
+    coordination: Switch::Never,
+    ..against("turn-rejoiner")
+};
 
 const SPLICED: &[Shape] = &[
     against("splicer"),
@@ -63,6 +73,12 @@ pub(super) const ALL: &[Mistake] = &[
         "liars may end each epoch before a correct replica orders what waits",
         &[turns::NAME],
         &[NEIGHBOURS],
+    ),
+    mistake(
+        "overtaken-opening-waits",
+        "a liar that replays an old OpenSession keeps a new one with the same count from being ordered",
+        &["liveness"],
+        &[REPLAYED],
     ),
     mistake(
         "rejoins-keep-the-lead",

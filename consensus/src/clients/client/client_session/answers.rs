@@ -35,8 +35,12 @@ impl ClientSession {
         if replica != from || header.cluster != self.config.cluster {
             return self.misbehaved(from, Misbehaviour::Name);
         }
-        if let Phase::Opening { pending, .. } = &mut self.phase {
+        if let Phase::Opening { pending, granted_by, .. } = &mut self.phase {
             pending.has_reply = true;
+            let own = results.iter().find(|entry| entry.request == pending.request.digest());
+            if own.is_some_and(|entry| !Outcome::is_refusal(&entry.result)) {
+                granted_by.insert(from);
+            }
         }
         let Some(signers) = self.signers(&header, from) else { return };
         let signed = self.config.receipts && self.config.faults.replicas_may_lie();
@@ -170,7 +174,7 @@ impl ClientSession {
     }
 
     fn on_open_outcome(&mut self, outcome: Outcome, block: &BlockHeader, now_ms: u64) {
-        let Phase::Opening { pending, attempts } =
+        let Phase::Opening { pending, attempts, .. } =
             std::mem::replace(&mut self.phase, Phase::Failed)
         else {
             return;

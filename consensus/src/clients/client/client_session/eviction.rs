@@ -44,18 +44,22 @@ impl ClientSession {
         })
     }
 
-    /// Counts the sessions that these results of a replica open, whichever process asked for them.
+    /// Counts the sessions that these results of a replica name, whichever process asked for them.
     pub(super) fn count_openings(&mut self, from: ReplicaId, results: &[ResultEntry]) {
         let opened = results.iter().filter_map(|entry| Outcome::opened_session(&entry.result));
         let Some(opened) = opened.max() else { return };
         let members = self.epochs.chain().members();
-        let Openings { reported, newest, .. } = &mut self.openings;
+        let reported = &mut self.openings.reported;
         reported.entry(from).and_modify(|it| *it = opened.max(*it)).or_insert(opened);
         reported.retain(|id, _| members.key(*id).is_some());
-        let mut sessions = Vec::from_iter(reported.values().copied());
+        self.openings.newest = self.openings.newest.max(self.newest_reported(|_| true));
+    }
+
+    /// The newest session that f+1 of these members have reported, or 0.
+    pub(super) fn newest_reported(&self, counts: impl Fn(&ReplicaId) -> bool) -> SessionId {
+        let reports = self.openings.reported.iter().filter(|(id, _)| counts(id));
+        let mut sessions = Vec::from_iter(reports.map(|(_, session)| *session));
         sessions.sort_unstable();
-        if let Some(reached) = sessions.iter().nth_back(members.sizes().f_plus_one() - 1) {
-            *newest = *reached.max(newest);
-        }
+        sessions.into_iter().nth_back(self.members().sizes().f_plus_one() - 1).unwrap_or_default()
     }
 }

@@ -11,11 +11,10 @@
 //!    the caller may submit the transaction in a new session. No other refusal permits that: a session that is closed
 //!    has forgotten what it executed.
 
-use super::{ClientSession, OPENING, Phase};
+use super::{ClientSession, Phase};
 use crate::common::message::{BlockHeader, RequestBody};
 use crate::common::outcome::{Outcome, Refusal};
 use crate::common::salt::PLAIN_MAX;
-use crate::common::size::Size;
 use crate::common::types::{Epoch, RequestNumber, Sequence, SessionId};
 use crate::common::version::ClusterVersion;
 use conclave_crypto::{mistake, reached};
@@ -81,9 +80,7 @@ impl ClientSession {
     /// Drops the heir's question, whose timer has expired, and opens a session as a process without a handover does.
     pub(super) fn give_up_inheriting(&mut self, now_ms: u64) {
         reached!("an heir gets no proof, and opens a session of its own");
-        self.inheriting = None;
-        self.by_digest.retain(|_, number| *number != OPENING);
-        self.leave_window(OPENING, Size::Small, now_ms);
+        self.drop_opening(now_ms);
         self.open(self.state.session, 0, now_ms);
     }
 

@@ -28,6 +28,7 @@ mod event;
 mod eviction;
 mod handover;
 mod listening;
+mod overtaken;
 mod primary_guess;
 mod resend_interval;
 mod sending;
@@ -59,7 +60,7 @@ use conclave_crypto::digest::Digest;
 use eviction::Openings;
 use listening::AnswerSelection;
 use primary_guess::PrimaryGuess;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use tally::Tally;
 use window::Window;
@@ -109,7 +110,12 @@ enum WindowEntry {
 }
 
 enum Phase {
-    Opening { pending: Box<Pending>, attempts: u32 },
+    Opening {
+        pending: Box<Pending>,
+        attempts: u32,
+        /// The replicas that say that this attempt has succeeded.
+        granted_by: BTreeSet<ReplicaId>,
+    },
     Open(SessionId),
     Closed(SessionId),
     Failed,

@@ -10,6 +10,7 @@ use crate::common::message::{Request, RequestBody, SignedRequest};
 use crate::common::size::Size;
 use crate::common::types::{ReplicaId, SessionId};
 use conclave_crypto::{mistake, reached};
+use std::collections::BTreeSet;
 
 /// Resends after which a [`Fallback`] is taken for the answer.
 const FALLBACK_RESENDS_MAX: u32 = 3;
@@ -25,6 +26,13 @@ impl ClientSession {
         self.send_opening(body, attempts, now_ms);
     }
 
+    /// Forgets the OpenSession in flight, so that another can take its place.
+    pub(super) fn drop_opening(&mut self, now_ms: u64) {
+        self.inheriting = None;
+        self.by_digest.retain(|_, number| *number != OPENING);
+        self.leave_window(OPENING, Size::Small, now_ms);
+    }
+
     pub(super) fn send_opening(&mut self, body: RequestBody, attempts: u32, now_ms: u64) {
         let request = match self.issue(&Request { client: self.config.key.public(), body }) {
             Ok(request) => request,
@@ -35,7 +43,8 @@ impl ClientSession {
             }
         };
         let pending = self.launch(OPENING, request, Destination::All, now_ms);
-        self.phase = Phase::Opening { pending: Box::new(pending), attempts };
+        let (pending, granted_by) = (Box::new(pending), BTreeSet::new());
+        self.phase = Phase::Opening { pending, attempts, granted_by };
         self.ask_status(now_ms);
     }
 
@@ -122,6 +131,9 @@ impl ClientSession {
         let replicas = self.replicas();
         if !self.window(size).on_timeout(transfer_ms, replicas, now_ms) {
             return;
+        }
+        if let Some(overtaken) = self.overtaken_opening(now_ms) {
+            return self.ask_for_count(&overtaken, now_ms);
         }
         if self.inherits_in_vain(now_ms) {
             return self.give_up_inheriting(now_ms);

@@ -5,6 +5,7 @@
 mod bundling;
 mod epochs;
 mod listening;
+mod overtaken;
 mod primary_guess;
 
 use super::*;
