@@ -30,7 +30,11 @@ fn wait_after(outcome: &Outcome, of: &Of, replicas: &[u16]) -> (ClientSession, V
         let block = cluster.block(&[(request, outcome.clone())]);
         events.extend(session.on_frame(ReplicaId(*replica), cluster.frame(&block, *replica), 1));
     }
-    (1..=100).for_each(|tick| events.extend(session.on_tick(tick * TIMEOUT_MS / 10)));
+    (1..10).for_each(|tick| events.extend(session.on_tick(tick * TIMEOUT_MS / 10)));
+    let early = submitted(&events);
+    assert!(early.len() > 1, "the request is resent within a timeout");
+    assert!(early.iter().all(|it| count(it) == 2), "the request is replaced within a timeout");
+    (10..=100).for_each(|tick| events.extend(session.on_tick(tick * TIMEOUT_MS / 10)));
     let mut requests = submitted(&events);
     requests.dedup_by_key(|request| request.digest());
     (session, requests.split_off(1))
