@@ -30,8 +30,8 @@ impl ClientSession {
     /// Replaces the OpenSession with one that must be refused. Its count comes from the digest, so that no other request has it.
     pub(super) fn ask_for_count(&mut self, overtaken: &Digest, now_ms: u64) {
         reached!("a client whose OpenSession is overtaken asks for the count");
-        let random = overtaken.as_bytes().iter().fold(0, |bits, byte| bits << 8 | u64::from(*byte));
-        let opened = UNREACHABLE_COUNT + random % UNREACHABLE_COUNT;
+        let random = overtaken.as_bytes().last_chunk().expect("a digest has more than eight bytes");
+        let opened = UNREACHABLE_COUNT + u64::from_be_bytes(*random) % UNREACHABLE_COUNT;
         let body =
             RequestBody::OpenSession { opened, close: self.state.session, nonce: self.nonce };
         self.drop_opening(now_ms);
