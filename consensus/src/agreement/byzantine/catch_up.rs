@@ -61,6 +61,9 @@ impl CatchUp {
 impl<E: Hooks> Core<E> {
     /// The last part of a Tick. `waits` says whether agreement waits for messages of the peers.
     pub(crate) fn tick_catch_up(engine: &mut E, waits: bool) {
+        // A full window waits for CHECKPOINTs, which peers repeat only in reply to a STATUS.
+        let core = engine.core();
+        let waits = waits || core.delivered >= core.high();
         Self::tick_recovery(engine, waits);
         let core = engine.core();
         let stalled = (waits || core.probing()) && core.is_stalled();

@@ -27,10 +27,9 @@ impl Pbft {
         }
     }
 
-    /// Whether a view change, a slot or a full window waits for messages of the peers.
+    /// Whether a view change or a slot waits for messages of the peers.
     pub(super) fn waits_for_peers(&self) -> bool {
         !self.active
-            || self.awaits_stable_checkpoint()
             || self.decided_through != self.core.delivered
             || self.log.range(self.decided_through.next()..).any(|(_, it)| it.proposal.is_some())
     }

@@ -163,7 +163,6 @@ impl Tendermint {
             || (self.height.round.propose_ms.is_some()
                 && !mistake!("no-status-while-proposal-is-late"))
             || self.core.delivered != self.decided_through()
-            || self.height.number > self.core.high()
             || self.height.tally.senders() > 0;
         Core::tick_catch_up(self, waits);
     }
