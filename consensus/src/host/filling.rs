@@ -13,6 +13,10 @@ use crate::execution::storage::{Storage, StorageError};
 use crate::state_sync::{OlderAnswer, OlderBlocks, TransferMessage};
 use conclave_crypto::mistake;
 
+/// A full reply crosses a link of 1 Mbit/s in this time. If another peer were asked sooner, its copy would compete with the first
+/// for this replica's link, and so would the next one's, until votes and clients no longer get through.
+const PATIENCE_MS: u64 = 10_000;
+
 /// The engine's check of the proof that these members decided a batch.
 pub type CertificateCheck = Box<dyn Fn(&Membership, &Committed) -> Result<(), String> + Send>;
 
@@ -50,7 +54,7 @@ impl<S: Storage> Filling<S> {
         genesis: Membership,
         check: CertificateCheck,
     ) -> Self {
-        let older = OlderBlocks::default();
+        let older = OlderBlocks::with_patience(PATIENCE_MS);
         Self {
             ledger,
             genesis,

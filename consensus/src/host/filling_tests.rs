@@ -1,7 +1,7 @@
 use super::*;
 use crate::execution::executor::fixture::{genesis, ledger_of};
 use crate::execution::memory_storage::MemoryStorage;
-use crate::state_sync::serve_blocks;
+use crate::state_sync::{TRANSFER_BYTES_MAX, serve_blocks};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -73,4 +73,19 @@ fn filling_pauses_only_while_the_ledger_executes_blocks() {
     };
     assert!(pauses_at(1_000), "the ledger has grown");
     assert!(!pauses_at(2_000));
+}
+
+/// If the replica's own link is the slow one, every further request would bring another copy over it.
+#[test]
+fn no_second_peer_is_asked_while_a_full_reply_crosses_a_link_of_one_megabit() {
+    let ledger = ledger_of(5, 10).reader();
+    let mut filling = filling(&ledger, Box::new(|_, _| Ok(())));
+    filling.stored(Some(Sequence(5)), true, 0);
+    let (first, _) = filling.poll(1_000).expect("a question");
+    let arrival_ms = 1_000 + TRANSFER_BYTES_MAX as u64 * 8 / 1_000;
+    for now_ms in (1_000..=arrival_ms).step_by(50) {
+        assert_eq!(filling.poll(now_ms), None, "at {now_ms} ms");
+    }
+    let (second, _) = filling.poll(2 * arrival_ms).expect("a silent peer is not awaited for ever");
+    assert_ne!(first, second);
 }

@@ -84,9 +84,16 @@ pub struct OlderBlocks {
     parts: Option<Parts>,
     next_id: u64,
     not_before_ms: u64,
+    /// Every peer has at least this long to answer, whatever its earlier answers took.
+    patience_ms: u64,
 }
 
 impl OlderBlocks {
+    /// Gives every peer at least this long to answer.
+    pub(crate) fn with_patience(patience_ms: u64) -> Self {
+        Self { patience_ms, ..Self::default() }
+    }
+
     /// Gives the peers the time to answer that earlier requests learned.
     #[must_use]
     pub(super) fn with_timeouts(mut self, learned: &BTreeMap<ReplicaId, ResponseTimeout>) -> Self {
@@ -158,7 +165,7 @@ impl OlderBlocks {
         let offset = self.parts_of(peer);
         let known = self.peers.entry(peer).or_default();
         known.last_asked = id;
-        let due_ms = now_ms.saturating_add(known.timeout.wait_ms());
+        let due_ms = now_ms.saturating_add(known.timeout.wait_ms().max(self.patience_ms));
         self.asked = Some(Asked { id, peer, at: missing, offset, sent_ms: now_ms, due_ms });
         Some((peer, TransferMessage::AskBlocks { id, at: missing, offset }))
     }
