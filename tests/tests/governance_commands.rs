@@ -3,14 +3,18 @@
 //! `manual/members.rs` runs the procedures that succeed.
 
 use conclave_client::Client;
+use conclave_config::genesis;
 use conclave_config::home::client_config::ClientHome;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::execution::governance::{Motion, Operation, Reply};
 use conclave_tests::command::{self, Outcome};
+use conclave_tests::proxy::behind;
 use conclave_tests::{Cluster, Setup, binaries};
 use serde_json::Value;
 use std::fs;
+use std::net::{SocketAddr, UdpSocket};
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 fn run_in(home: &Path, line: &str) -> Outcome {
     let home = home.to_string_lossy();
@@ -134,6 +138,48 @@ fn beside_a_dead_voter_no_other_is_changed_unless_that_is_forced() {
     assert_refused(outcome, 5, "replica 2 is down");
     let of_the_dead = as_owner(&cluster, 0, "propose remove-replica 2").succeeds();
     of_the_dead.says(&["warning: two voters tolerate no fault"]);
+}
+
+/// Relays one client's packets until `is_done`. After the replica's first reply it loses all, until that handshake has timed out.
+fn relay_with_outage(socket: &UdpSocket, replica: SocketAddr, is_done: impl Fn() -> bool) {
+    const OUTAGE: Duration = Duration::from_secs(6);
+    socket.set_read_timeout(Some(Duration::from_millis(50))).expect("a timeout");
+    let (mut client, mut first_reply) = (None, None::<Instant>);
+    let mut packet = vec![0; usize::from(u16::MAX)];
+    while !is_done() {
+        let Ok((length, source)) = socket.recv_from(&mut packet) else { continue };
+        if first_reply.is_some_and(|time| time.elapsed() < OUTAGE) {
+            continue;
+        }
+        let receiver = if source == replica {
+            first_reply.get_or_insert_with(Instant::now);
+            client.expect("the client has sent first")
+        } else {
+            client = Some(source);
+            replica
+        };
+        socket.send_to(&packet[..length], receiver).expect("sent");
+    }
+}
+
+#[test]
+fn a_voter_whose_first_handshake_stalls_is_not_taken_for_down() {
+    let mut cluster = Cluster::generate(&Setup::raft());
+    let members = genesis::load(&cluster.genesis()).expect("a genesis").membership.members;
+    let front: SocketAddr = members[2].client_address.parse().expect("an IP address");
+    let settings = cluster.nodes[2].home.join("node.toml");
+    let others = fs::read_to_string(&settings).expect("the settings");
+    fs::write(settings, format!("client_listen_address = \"{}\"\n{others}", behind(front)))
+        .expect("our own directory");
+    cluster.start_all();
+    cluster.wait_ready();
+    let socket = UdpSocket::bind(front).expect("an address of the test's own network");
+    let outcome = std::thread::scope(|scope| {
+        let proposal = scope.spawn(|| as_owner(&cluster, 0, "propose remove-replica 1"));
+        relay_with_outage(&socket, behind(front), || proposal.is_finished());
+        proposal.join().expect("the command has run")
+    });
+    outcome.succeeds();
 }
 
 #[test]

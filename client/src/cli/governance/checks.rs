@@ -11,8 +11,9 @@ use std::time::Duration;
 use super::{prefixes, repeated};
 use crate::cli::output::Failure;
 
-/// A voter that does not reply for so long is taken for down.
-pub(super) const SILENCE: Duration = Duration::from_secs(5);
+/// A replica that does not reply for so long is taken for down. On a full link a handshake can time out, so there is time for
+/// further ones. The client gives up sooner on a replica that replies to no handshake.
+pub(super) const SILENCE: Duration = Duration::from_secs(15);
 
 /// The voters once this motion has been carried out; `None` if it leaves them as they are.
 pub(super) fn next_voters(overview: &Overview, motion: &Motion) -> Option<Vec<Member>> {

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use tokio::time::{Instant, sleep};
 
 use super::checks::{self, SILENCE};
-use super::readiness::PAUSE;
+use super::readiness::{GRACE, PAUSE};
 use crate::cli::output::Failure;
 
 /// The blocks that a removal may take out of the cluster.
@@ -30,7 +30,7 @@ pub(super) async fn check(
     is_accused: bool,
 ) -> Result<Option<String>, Failure> {
     let patience = SILENCE.min(client.timeout());
-    let deadline = Instant::now() + patience;
+    let deadline = Instant::now() + GRACE.min(patience);
     let mut leaving = leaving(&overview.governance);
     leaving.remove(&leaver);
     let stays = |id| !leaving.contains(&id);

@@ -18,6 +18,8 @@ use crate::cli::output::Failure;
 
 /// The pause between two looks.
 pub(super) const PAUSE: Duration = Duration::from_millis(200);
+/// An obstacle is a refusal once it has lasted so long.
+pub(super) const GRACE: Duration = Duration::from_secs(5);
 /// Characters shown of a replica's own words.
 const WORDS_MAX: usize = 200;
 /// A decision takes three messages in a row, and its request a fourth.
@@ -30,7 +32,7 @@ pub(super) async fn require(
     obstacle: impl Fn(&[DetailedStatus], Quorums) -> Option<String>,
 ) -> Result<Vec<DetailedStatus>, Failure> {
     let patience = SILENCE.min(client.timeout());
-    let deadline = Instant::now() + patience;
+    let deadline = Instant::now() + GRACE.min(patience);
     loop {
         let rows = client.detailed_status(patience).await?;
         match obstacle(&rows, client.genesis().faults().of(rows.len())) {
