@@ -267,9 +267,13 @@ impl<M: Clone + Send + Sync + std::fmt::Debug + 'static> Threads<M> {
     /// Hands over, so that no client has to wait for a timeout. A leader then waits a moment for the replies to earlier requests.
     fn hand_over(&self, node: &Node) {
         let Some(leadership) = &self.shared.leadership else { return };
-        let leads = self.shared.leader() == Some(node.id)
-            && self.shared.members.voters() > 1
-            && !node.protocol.rotates();
+        let has_leader = !node.protocol.rotates();
+        // A backup leaves at once. Otherwise replicas that stop together would pass the lead around until too few are left.
+        if has_leader && self.shared.successor().is_some() {
+            return;
+        }
+        let leads =
+            has_leader && self.shared.leader() == Some(node.id) && self.shared.members.voters() > 1;
         let outcome = leadership.hand_over(Cause::Stop);
         // If this replica stopped at once, the others would replace it after about this time.
         let limits = &self.shared.members.roster().configuration.limits;
