@@ -89,3 +89,14 @@ fn no_second_peer_is_asked_while_a_full_reply_crosses_a_link_of_one_megabit() {
     let (second, _) = filling.poll(2 * arrival_ms).expect("a silent peer is not awaited for ever");
     assert_ne!(first, second);
 }
+
+#[test]
+fn blocks_are_unavailable_once_all_peers_were_silent_although_one_is_asked_again() {
+    let ledger = ledger_of(5, 10).reader();
+    let mut filling = filling(&ledger, Box::new(|_, _| Ok(())));
+    filling.stored(Some(Sequence(5)), true, 0);
+    for (turn, unavailable) in (1..).zip([None, None, None, Some(Sequence(5))]) {
+        assert!(filling.poll(turn * PATIENCE_MS).is_some());
+        assert_eq!(filling.unavailable(), unavailable, "in turn {turn}");
+    }
+}

@@ -173,7 +173,7 @@ impl OlderBlocks {
     /// Whether no peer is likely to send the blocks: each of them lacks them, or did not answer in time, or is faulty.
     #[must_use]
     pub fn is_exhausted(&self) -> bool {
-        self.asked.is_none() && self.peers.values().all(|peer| peer.faulty || peer.lacking)
+        self.peers.values().all(|peer| peer.faulty || peer.lacking)
     }
 
     fn is_ready(&self, peer: ReplicaId, now_ms: u64) -> bool {
