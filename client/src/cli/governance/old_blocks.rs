@@ -22,12 +22,13 @@ enum Risk {
 }
 
 /// Refuses to remove the last holder of old blocks, or returns a warning. A replica that is `accused` gets only the warning,
-/// since it could otherwise block its own expulsion.
+/// since it could otherwise block its own expulsion. If the caller has just got the voters' `status`, a dead leaver is not awaited again.
 pub(super) async fn check(
     client: &Client,
     overview: &Overview,
     leaver: ReplicaId,
     is_accused: bool,
+    mut status: Option<Vec<DetailedStatus>>,
 ) -> Result<Option<String>, Failure> {
     let patience = SILENCE.min(client.timeout());
     let deadline = Instant::now() + GRACE.min(patience);
@@ -36,7 +37,10 @@ pub(super) async fn check(
     let stays = |id| !leaving.contains(&id);
     let apart = if leaving.is_empty() { "" } else { "apart from replicas that may leave too, " };
     loop {
-        let mut rows = client.detailed_status(patience).await?;
+        let mut rows = match status.take() {
+            Some(rows) => rows,
+            None => client.detailed_status(patience).await?,
+        };
         rows.retain(|row| stays(row.replica.member.id));
         for learner in overview.governance.learners.values().filter(|it| stays(it.member.id)) {
             // Most removals risk nothing, and need not wait for an observer that is down.

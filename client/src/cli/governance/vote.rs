@@ -122,10 +122,7 @@ async fn check(
     }
     let mut warnings = checks::warnings(client.genesis(), overview, motion);
     if !force {
-        warnings.extend(refuse_risks(client, overview, motion).await?);
-        if let Some(leaver) = checks::leaver(motion) {
-            warnings.extend(old_blocks::check(client, overview, leaver, evidence.is_some()).await?);
-        }
+        warnings.extend(refuse_risks(client, overview, motion, evidence.is_some()).await?);
     }
     warnings.extend(consequences::of(client, overview, motion).await?);
     warnings.extend(newcomer::check_keys(client, motion, force).await?);
@@ -151,13 +148,15 @@ async fn refuse_risks(
     client: &Client,
     overview: &Overview,
     motion: &Motion,
+    is_accused: bool,
 ) -> Result<Vec<String>, Failure> {
     prefixes::refuse_overlap(overview, motion)?;
     prefixes::refuse_cut_word(overview, motion)?;
     let leaver = checks::leaver(motion);
+    let mut status = None;
     if checks::next_voters(overview, motion).is_some() {
-        readiness::require(client, |rows, sizes| readiness::unfit_voter(rows, sizes, leaver))
-            .await?;
+        let obstacle = |rows: &[_], sizes| readiness::unfit_voter(rows, sizes, leaver);
+        status = Some(readiness::require(client, obstacle).await?);
     }
     if let Motion::SetLimit { name, value } = motion
         && let Some(limit) = LIMIT_KEYS.iter().find(|limit| limit.key == name && limit.is_timeout())
@@ -166,8 +165,12 @@ async fn refuse_risks(
         readiness::require(client, |rows, sizes| readiness::tight_limit(rows, sizes, name, *value))
             .await?;
     }
-    let Some(member) = motion.join().and_then(|join| join.value.member()) else {
-        return Ok(Vec::new());
-    };
-    addresses::check(overview, &member, leaver).await
+    let mut warnings = Vec::new();
+    if let Some(member) = motion.join().and_then(|join| join.value.member()) {
+        warnings.extend(addresses::check(overview, &member, leaver).await?);
+    }
+    if let Some(leaver) = leaver {
+        warnings.extend(old_blocks::check(client, overview, leaver, is_accused, status).await?);
+    }
+    Ok(warnings)
 }
