@@ -1,6 +1,8 @@
 //! A bad network between the replicas of a [`Cluster`].
 
 use crate::cluster::Cluster;
+use conclave_config::genesis;
+use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
 
@@ -23,6 +25,21 @@ pub fn before(cluster: &Cluster) -> Proxies {
     let homes: Vec<&Path> = cluster.nodes.iter().map(|node| node.home.as_path()).collect();
     let back = |id, _| SocketAddr::from((cluster.network().host(FIRST_HOST + id), PORT));
     Proxies::before(&cluster.genesis(), &homes, back).unwrap_or_else(|it| panic!("{}", it.message))
+}
+
+/// Makes a replica listen for clients [`behind`] its address in the genesis. Returns that address, which is then free for a proxy.
+///
+/// # Panics
+/// If the cluster's files cannot be read or changed.
+#[must_use]
+pub fn free_client_address(cluster: &Cluster, replica: usize) -> SocketAddr {
+    let members = genesis::load(&cluster.genesis()).expect("a genesis").membership.members;
+    let front: SocketAddr = members[replica].client_address.parse().expect("an IP address");
+    let settings = cluster.nodes[replica].home.join("node.toml");
+    let others = fs::read_to_string(&settings).expect("the settings");
+    fs::write(settings, format!("client_listen_address = \"{}\"\n{others}", behind(front)))
+        .expect("our own directory");
+    front
 }
 
 #[cfg(test)]

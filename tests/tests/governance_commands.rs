@@ -3,12 +3,11 @@
 //! `manual/members.rs` runs the procedures that succeed.
 
 use conclave_client::Client;
-use conclave_config::genesis;
 use conclave_config::home::client_config::ClientHome;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::execution::governance::{Motion, Operation, Reply};
 use conclave_tests::command::{self, Outcome};
-use conclave_tests::proxy::behind;
+use conclave_tests::proxy::{behind, free_client_address};
 use conclave_tests::{Cluster, Setup, binaries};
 use serde_json::Value;
 use std::fs;
@@ -165,12 +164,7 @@ fn relay_with_outage(socket: &UdpSocket, replica: SocketAddr, is_done: impl Fn()
 #[test]
 fn a_voter_whose_first_handshake_stalls_is_not_taken_for_down() {
     let mut cluster = Cluster::generate(&Setup::raft());
-    let members = genesis::load(&cluster.genesis()).expect("a genesis").membership.members;
-    let front: SocketAddr = members[2].client_address.parse().expect("an IP address");
-    let settings = cluster.nodes[2].home.join("node.toml");
-    let others = fs::read_to_string(&settings).expect("the settings");
-    fs::write(settings, format!("client_listen_address = \"{}\"\n{others}", behind(front)))
-        .expect("our own directory");
+    let front = free_client_address(&cluster, 2);
     cluster.start_all();
     cluster.wait_ready();
     let socket = UdpSocket::bind(front).expect("an address of the test's own network");

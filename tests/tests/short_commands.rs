@@ -3,8 +3,10 @@
 
 use conclave_client::Client;
 use conclave_config::home::client_config::ClientHome;
+use conclave_tests::proxy::{self, Link};
 use conclave_tests::{Cluster, Setup, binaries, command, wait};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 /// The reply to a put.
 #[derive(Debug)]
@@ -124,4 +126,23 @@ fn a_gateway_writes_after_more_jobs_than_its_key_may_have_sessions() {
         seq 260 | xargs -P2 -I{} sh -c 'cp -a image net/job{} && conclave --home net/job{} --timeout 60s put jobs/{} 1'
         put --retry 0; exec 3>&-; wait"#;
     crate::sealed::sh(&cluster, script).succeeds();
+}
+
+#[test]
+fn a_distant_replica_does_not_warn_of_commands_that_end_before_their_handshake() {
+    let mut cluster = Cluster::generate(&Setup::default());
+    let (proxies, front) = (proxy::before(&cluster), proxy::free_client_address(&cluster, 3));
+    let far = Link { delay: Duration::from_secs(1), ..Link::GOOD };
+    proxies.relay_clients(3, (front, proxy::behind(front)), far).unwrap();
+    cluster.start_all();
+    cluster.wait_ready();
+    let distant = &cluster.nodes[3];
+    let failures = r#"conclave_connections_refused_total{endpoint="clients",reason="handshake"}"#;
+    wait::until("handshakes that their clients have given up", || {
+        put(&cluster.client_home(0));
+        let failed = distant.metric(failures)?;
+        if failed >= 2.0 { Ok(()) } else { Err(format!("{failed} have failed")) }
+    });
+    let log = distant.log_text();
+    assert!(!log.contains("a client's connection was not made"), "{log}");
 }

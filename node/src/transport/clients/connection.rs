@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use conclave_crypto::framing::{CloseCode, Hello};
 use conclave_crypto::versions::WireProtocol;
 use conclave_crypto::{PublicKey, TlsRefusal, tls};
-use quinn::{Connection, ConnectionError, RecvStream, SendStream};
+use quinn::{Connection, ConnectionError, RecvStream, SendStream, TransportErrorCode};
 use tokio::time::timeout;
 
 use super::super::admission::HalfOpenSlot;
@@ -35,10 +35,10 @@ async fn serve(shared: Arc<Shared>, incoming: quinn::Incoming, slot: HalfOpenSlo
             if !matches!(TlsRefusal::of(&error), Some(TlsRefusal::OtherKey)) {
                 shared.refusals.handshakes_failed.add(1);
             }
-            describe_failure(&error)
+            error
         })?;
         let admitted = admit(&shared, &connection).await;
-        Ok::<_, String>((connection, admitted))
+        Ok::<_, ConnectionError>((connection, admitted))
     });
     let greeted = tokio::select! {
         greeted = greeted => greeted,
@@ -53,7 +53,8 @@ async fn serve(shared: Arc<Shared>, incoming: quinn::Incoming, slot: HalfOpenSlo
             run(&shared, connection, admitted).await;
         }
         Ok(Ok((connection, Err(end)))) => refuse(&shared, &connection, end),
-        Ok(Err(reason)) => log_failed_handshake(&shared, address, &reason),
+        Ok(Err(error)) if has_left(&error) => {}
+        Ok(Err(error)) => log_failed_handshake(&shared, address, &describe_failure(&error)),
         // The connection is dropped with its future, which closes it.
         Err(_) => {
             shared.refusals.handshakes_failed.add(1);
@@ -102,6 +103,18 @@ async fn admit(shared: &Arc<Shared>, connection: &Connection) -> Result<Admitted
     Ok(Admitted { client, slot, replies, requests })
 }
 
+/// Whether the client has simply closed the connection, as a short command does once nearer replicas have replied.
+fn has_left(error: &ConnectionError) -> bool {
+    match error {
+        ConnectionError::ApplicationClosed(_) => true,
+        // During the handshake, QUIC sends this in place of the application's own code.
+        ConnectionError::ConnectionClosed(close) => {
+            close.error_code == TransportErrorCode::APPLICATION_ERROR
+        }
+        _ => false,
+    }
+}
+
 /// Why a handshake failed, and what to do about it.
 fn describe_failure(error: &ConnectionError) -> String {
     match TlsRefusal::of(error) {
@@ -133,7 +146,9 @@ fn refuse(shared: &Shared, connection: &Connection, end: End) {
         // A connection that gave way to another client's was counted and logged then.
         connection.close(CloseCode::Malformed.code(), b"no hello");
         shared.refusals.handshakes_failed.add(1);
-        log_failed_handshake(shared, address, "closed before the hello");
+        if !connection.close_reason().as_ref().is_some_and(has_left) {
+            log_failed_handshake(shared, address, "closed before the hello");
+        }
     }
 }
 
