@@ -3,7 +3,9 @@
 
 use conclave_client::Client;
 use conclave_config::home::client_config::ClientHome;
+use conclave_tests::node::Node;
 use conclave_tests::proxy::{self, Link};
+use conclave_tests::quic::{RawConnection, To, block_on};
 use conclave_tests::{Cluster, Setup, binaries, command, wait};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -128,6 +130,18 @@ fn a_gateway_writes_after_more_jobs_than_its_key_may_have_sessions() {
     crate::sealed::sh(&cluster, script).succeeds();
 }
 
+/// Repeats `leave` until the replica has counted failed handshakes, and checks that it has not warned of them.
+fn assert_no_warning(node: &Node, leave: impl Fn()) {
+    let failures = r#"conclave_connections_refused_total{endpoint="clients",reason="handshake"}"#;
+    wait::until("handshakes that their clients have given up", || {
+        leave();
+        let failed = node.metric(failures)?;
+        if failed >= 2.0 { Ok(()) } else { Err(format!("{failed} have failed")) }
+    });
+    let log = node.log_text();
+    assert!(!log.contains("a client's connection was not made"), "{log}");
+}
+
 #[test]
 fn a_distant_replica_does_not_warn_of_commands_that_end_before_their_handshake() {
     let mut cluster = Cluster::generate(&Setup::default());
@@ -136,13 +150,25 @@ fn a_distant_replica_does_not_warn_of_commands_that_end_before_their_handshake()
     proxies.relay_clients(3, (front, proxy::behind(front)), far).unwrap();
     cluster.start_all();
     cluster.wait_ready();
-    let distant = &cluster.nodes[3];
-    let failures = r#"conclave_connections_refused_total{endpoint="clients",reason="handshake"}"#;
-    wait::until("handshakes that their clients have given up", || {
-        put(&cluster.client_home(0));
-        let failed = distant.metric(failures)?;
-        if failed >= 2.0 { Ok(()) } else { Err(format!("{failed} have failed")) }
+    assert_no_warning(&cluster.nodes[3], || _ = put(&cluster.client_home(0)));
+}
+
+#[test]
+fn a_replica_does_not_warn_of_a_client_that_leaves_before_its_hello() {
+    let cluster = Cluster::start_with(&Setup::raft());
+    let home = ClientHome::load(cluster.client_home(0)).unwrap();
+    let member = &home.genesis.membership.members[0];
+    let address = member.client_address.parse().unwrap();
+    assert_no_warning(&cluster.nodes[0], || {
+        block_on(async {
+            let client =
+                RawConnection::connect(To::Clients, address, &home.key, member.key).await.unwrap();
+            while client.connection.stats().frame_rx.handshake_done == 0
+                && client.connection.close_reason().is_none()
+            {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+            client.leave().await;
+        });
     });
-    let log = distant.log_text();
-    assert!(!log.contains("a client's connection was not made"), "{log}");
 }
