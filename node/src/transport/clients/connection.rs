@@ -30,12 +30,11 @@ pub(super) async fn accept(shared: Arc<Shared>) {
 async fn serve(shared: Arc<Shared>, incoming: quinn::Incoming, slot: HalfOpenSlot) {
     let address = incoming.remote_address();
     let greeted = timeout(shared.limits.hello_time, async {
-        let connection = incoming.await.map_err(|error| {
+        let connection = incoming.await.inspect_err(|error| {
             // The registry has counted the keys that it refused.
-            if !matches!(TlsRefusal::of(&error), Some(TlsRefusal::OtherKey)) {
+            if !matches!(TlsRefusal::of(error), Some(TlsRefusal::OtherKey)) {
                 shared.refusals.handshakes_failed.add(1);
             }
-            error
         })?;
         let admitted = admit(&shared, &connection).await;
         Ok::<_, ConnectionError>((connection, admitted))
@@ -105,14 +104,10 @@ async fn admit(shared: &Arc<Shared>, connection: &Connection) -> Result<Admitted
 
 /// Whether the client has simply closed the connection, as a short command does once nearer replicas have replied.
 fn has_left(error: &ConnectionError) -> bool {
-    match error {
-        ConnectionError::ApplicationClosed(_) => true,
-        // During the handshake, QUIC sends this in place of the application's own code.
-        ConnectionError::ConnectionClosed(close) => {
-            close.error_code == TransportErrorCode::APPLICATION_ERROR
-        }
-        _ => false,
-    }
+    // During the handshake, QUIC sends `APPLICATION_ERROR` in place of the application's own code.
+    matches!(error, ConnectionError::ApplicationClosed(_))
+        || matches!(error, ConnectionError::ConnectionClosed(close)
+            if close.error_code == TransportErrorCode::APPLICATION_ERROR)
 }
 
 /// Why a handshake failed, and what to do about it.
