@@ -345,6 +345,9 @@ fn a_journal_is_not_taken_back_after_its_replica_has_voted_with_another() {
     let mut cluster = Cluster::start();
     restart_with_other_journal(&mut cluster, 1);
     rejoined(&cluster, 1);
+    // The status shows the new epoch before the replica has voted in it. This put needs its votes.
+    cluster.nodes[3].kill();
+    cluster.conclave(0, &["--timeout", "60s", "put", "k", "v"]).succeeds();
     restart_with_other_journal(&mut cluster, 1);
     until_logged(&cluster, 1, "and the ledger has seen write", 1);
 }
