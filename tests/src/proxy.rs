@@ -33,7 +33,7 @@ pub fn before(cluster: &Cluster) -> Proxies {
 /// If the cluster's files cannot be read or changed.
 #[must_use]
 pub fn free_client_address(cluster: &Cluster, replica: usize) -> SocketAddr {
-    let members = genesis::load(&cluster.genesis()).expect("a genesis").membership.members;
+    let members = genesis::load(cluster.genesis()).expect("a genesis").membership.members;
     let front: SocketAddr = members[replica].client_address.parse().expect("an IP address");
     let settings = cluster.nodes[replica].home.join("node.toml");
     let others = fs::read_to_string(&settings).expect("the settings");
