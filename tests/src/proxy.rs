@@ -1,8 +1,8 @@
 //! A bad network between the replicas of a [`Cluster`].
 
 use crate::cluster::Cluster;
+use conclave_client::cli::proxy::set_address;
 use conclave_config::genesis;
-use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
 
@@ -35,10 +35,8 @@ pub fn before(cluster: &Cluster) -> Proxies {
 pub fn free_client_address(cluster: &Cluster, replica: usize) -> SocketAddr {
     let members = genesis::load(cluster.genesis()).expect("a genesis").membership.members;
     let front: SocketAddr = members[replica].client_address.parse().expect("an IP address");
-    let settings = cluster.nodes[replica].home.join("node.toml");
-    let others = fs::read_to_string(&settings).expect("the settings");
-    fs::write(settings, format!("client_listen_address = \"{}\"\n{others}", behind(front)))
-        .expect("our own directory");
+    set_address(&cluster.nodes[replica].home, "client_listen_address", behind(front))
+        .unwrap_or_else(|it| panic!("{}", it.message));
     front
 }
 

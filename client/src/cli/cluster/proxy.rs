@@ -282,11 +282,11 @@ pub fn listen_on(home: &Path, address: SocketAddr) -> Result<(), Failure> {
 }
 
 /// Adds an address to the `node.toml` of this home.
-pub(in crate::cli) fn set_address(
-    home: &Path,
-    key: &str,
-    address: SocketAddr,
-) -> Result<(), Failure> {
+///
+/// # Errors
+/// If that file cannot be changed.
+#[doc(hidden)]
+pub fn set_address(home: &Path, key: &str, address: SocketAddr) -> Result<(), Failure> {
     let path = home.join("node.toml");
     let text = fs::read_to_string(&path);
     text.and_then(|text| fs::write(&path, format!("{key} = \"{address}\"\n{text}")))
