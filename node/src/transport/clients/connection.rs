@@ -139,11 +139,12 @@ fn refuse(shared: &Shared, connection: &Connection, end: End) {
         }
     } else if !matches!(connection.close_reason(), Some(ConnectionError::LocallyClosed)) {
         // A connection that gave way to another client's was counted and logged then.
+        shared.refusals.handshakes_failed.add(1);
+        // This comes before closing, which replaces the reason.
         if !connection.close_reason().as_ref().is_some_and(has_left) {
             connection.close(CloseCode::Malformed.code(), b"no hello");
             log_failed_handshake(shared, address, "closed before the hello");
         }
-        shared.refusals.handshakes_failed.add(1);
     }
 }
 
