@@ -1,4 +1,5 @@
-//! A short command continues the session of the one before it, and a home can be copied all the same.
+//! A short command continues the session of the one before it, and a home can be copied all the same. It may end before
+//! it has reached every replica.
 #![allow(clippy::unwrap_used, reason = "a test whose own cluster refuses it fails")]
 
 use conclave_client::Client;
