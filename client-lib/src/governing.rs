@@ -79,7 +79,8 @@ impl GovernError {
 }
 
 impl Client {
-    /// Has an operation ordered and executed; returns when it is final and proven. A read is ordered too.
+    /// Has an operation ordered and executed; returns when it is final and proven. A read is ordered too. The last vote for an
+    /// upgrade or an expulsion returns once a quorum announces it, so that no client that starts afterwards can miss it.
     ///
     /// # Errors
     /// [`GovernError::Denied`] or [`GovernError::NotSwitched`] when the cluster said no; otherwise as
@@ -94,7 +95,13 @@ impl Client {
         {
             check_unopened(&deploy.setup)?;
         }
-        self.order_governance(operation.encode(), !operation.is_read(), called).await
+        let motion = self.motion_of(operation, called).await?;
+        let governed =
+            self.order_governance(operation.encode(), !operation.is_read(), called).await?;
+        if let Some(motion) = motion {
+            self.until_vote_is_announced(&motion, &governed, called).await?;
+        }
+        Ok(governed)
     }
 
     /// Opens a proposal for a motion of cluster version 4. [`Self::govern`] approves and withdraws it like any other.
@@ -188,21 +195,22 @@ impl Client {
     /// # Errors
     /// As [`Self::govern`].
     pub async fn inquire(&self, operation: &Operation) -> Result<Governed, GovernError> {
+        if !operation.is_read() {
+            return self.govern(operation).await;
+        }
         self.inquire_as(self.consistency_of_inquiries(), operation).await
     }
 
     pub(crate) async fn inquire_as(
         &self,
         consistency: Consistency,
-        operation: &Operation,
+        read: &Operation,
     ) -> Result<Governed, GovernError> {
-        if operation.is_read()
-            && let Some(state) =
-                self.read_unordered(operation.encode(), consistency, Instant::now()).await?
+        if let Some(state) = self.read_unordered(read.encode(), consistency, Instant::now()).await?
         {
             return Governed::new(&state.answer, state.height, state.timestamp);
         }
-        self.govern(operation).await
+        self.order_governance(read.encode(), false, Instant::now()).await
     }
 
     /// Reads the version, members, limits, owners, learners, proposals and pending changes, as [`Self::inquire`] does.

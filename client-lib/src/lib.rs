@@ -211,6 +211,7 @@ mod gathering;
 mod governing;
 pub mod home;
 mod idempotent;
+mod in_force;
 pub mod lease;
 pub mod listing;
 pub mod lock;

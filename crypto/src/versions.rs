@@ -69,6 +69,8 @@ pub enum Capability {
     ClusterVersion5,
     /// A replica serves the rows and the changes of a range of keys at any height.
     Past,
+    /// A replica announces the applications' versions and the expelled organizations together with the seals.
+    InForce,
 }
 
 impl From<Feature> for Capability {
@@ -101,6 +103,7 @@ impl WireProtocol {
                 Capability::Feature(Feature::StateProofs),
                 Capability::Seals,
                 Capability::Past,
+                Capability::InForce,
             ],
         }
     }

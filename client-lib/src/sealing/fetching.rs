@@ -13,16 +13,14 @@ use conclave_consensus::execution::governance::seals::{Generation, Seals};
 use conclave_consensus::execution::governance::takeover::TAKEOVERS_SEARCHED;
 use conclave_crypto::envelope::Secret;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 use tokio::sync::MutexGuard;
 use tokio::time::timeout_at;
 
 use crate::client::Client;
 use crate::crowded_out::ATTEMPTS_MAX;
 use crate::error::ClientError;
-
-/// For so long after its start, a client waits for missing announcements before it reads the list.
-const ANNOUNCEMENT_TIME: Duration = Duration::from_secs(1);
+use crate::in_force::ANNOUNCEMENT_TIME;
 
 impl Client {
     /// Reads the sealed prefixes. The list includes every change that was final before the call, unless the client uses stale reads.
@@ -83,12 +81,9 @@ impl Client {
             return Ok(());
         }
         Box::pin(async {
+            self.await_announcements(|it| it.confirm(first) || !it.may_confirm(first), called)
+                .await;
             let mut known = self.known();
-            let settled =
-                known.wait_for(|it| it.seals.confirm(first) || !it.seals.may_confirm(first));
-            let settled = self
-                .wait_briefly(state.started + ANNOUNCEMENT_TIME, async { settled.await.is_ok() });
-            let _ = timeout_at((called + self.timeout() / 2).into(), settled).await;
             let confirmed = async { known.wait_for(|it| it.seals.confirm(list())).await.is_ok() };
             // Only a client of an observer trusts one replica's list.
             let consistency =

@@ -2,7 +2,6 @@
 
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::clients::sealing::{Cause, Draft, Keyring, SealError};
-use conclave_consensus::common::types::Sequence;
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::governance::extended::{Denial, Operation, Reply};
 use conclave_consensus::execution::governance::seals::{Generation, Recipient, Seal, Seals};
@@ -120,7 +119,7 @@ impl Client {
         let (height, reply) =
             self.order_extended(&Operation::AddGeneration(Box::new(signed)), called).await?;
         require_done(reply)?;
-        let announced = self.until_announced(height, called).await;
+        let announced = self.until_announced(|it| it.include(height), height, called).await;
         self.remember(&generation)?;
         announced?;
         Ok(generation)
@@ -271,18 +270,6 @@ impl Client {
         stored.map_err(|error| {
             ClientError::Answer(format!("the change is in the ledger, but {error}"))
         })
-    }
-
-    async fn until_announced(&self, height: Sequence, called: Instant) -> Result<(), ClientError> {
-        let mut known = self.known();
-        let announced = async { known.wait_for(|it| it.seals.include(height)).await.is_ok() };
-        match tokio::time::timeout_at((called + self.timeout()).into(), announced).await {
-            Ok(true) => Ok(()),
-            Ok(false) | Err(_) => Err(ClientError::Answer(format!(
-                "the change is in block {height}, but too few replicas have announced it, so a client may still miss it; start no \
-                 writer until `conclave doctor` finds nothing wrong"
-            ))),
-        }
     }
 }
 

@@ -238,7 +238,10 @@ async fn serve(
     if version.supports(Capability::Seals) {
         let replica = &shared.lock().unwrap().replicas[usize::from(id.0)];
         if replica.mode != Mode::Rejoining {
-            let _ = out.send(SealAnnouncement::of(replica.executor.registry()).encode());
+            let _ = out.send(
+                SealAnnouncement::of(replica.executor.registry())
+                    .encode(version.supports(Capability::InForce)),
+            );
         }
     }
     shared.lock().unwrap().replicas[usize::from(id.0)].connections.push((client, out.clone()));

@@ -100,19 +100,19 @@ impl<C: Copy + Ord> IngressHost<C> {
 
     /// Announces changes of the seals to a new connection that has the capability for it. Returns the frame to send to it now.
     #[must_use]
-    pub fn follow_seals(&self, connection: C) -> Option<Vec<u8>> {
-        self.seal_announcer.follow(connection)
+    pub fn follow_seals(&self, connection: C, has_in_force: bool) -> Option<Vec<u8>> {
+        self.seal_announcer.follow(connection, has_in_force)
     }
 
-    /// Returns the announcement of the seals when it is due. The ledger's owner calls this whenever it calls [`Self::announce`].
+    /// Returns the announcements of the seals when they are due. The ledger's owner calls this whenever it calls [`Self::announce`].
     /// A connection that cannot take the frame has to be closed, or its client would rely on the one before.
     #[must_use]
     pub fn announce_seals<S: Storage, M: StateMachine>(
         &self,
         executor: &Executor<S, M>,
         rejoining: bool,
-    ) -> Option<Announce<C>> {
-        self.seal_announcer.update(executor, rejoining)
+    ) -> Vec<Announce<C>> {
+        self.seal_announcer.update(executor, rejoining).map(Vec::from).unwrap_or_default()
     }
 
     /// Takes the sessions whose last connections have closed, for [`ReplicaHost::abandon_sessions`](super::ReplicaHost::abandon_sessions).

@@ -237,7 +237,7 @@ impl<M: Send + 'static> ExecutorThread<M> {
     /// Tells clients of a new epoch, and of new seals.
     fn announce(&self) -> Result<(), StorageError> {
         let rejoining = self.shared.rejoining();
-        if let Some(announce) = self.ingress.announce_seals(self.ledger.executor(), rejoining) {
+        for announce in self.ingress.announce_seals(self.ledger.executor(), rejoining) {
             let frame = Bytes::from(announce.frame);
             announce.to.into_iter().for_each(|to| self.clients.reply_or_close(to, frame.clone()));
         }

@@ -50,7 +50,9 @@ impl Ingress {
     ) {
         self.host.up(connection, client);
         if let Some(endpoint) = endpoint.filter(|it| it.supports(connection, Capability::Seals))
-            && let Some(frame) = self.host.follow_seals(connection)
+            && let Some(frame) = self
+                .host
+                .follow_seals(connection, endpoint.supports(connection, Capability::InForce))
         {
             endpoint.reply_or_close(connection, Bytes::from(frame));
         }

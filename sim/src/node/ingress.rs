@@ -102,19 +102,21 @@ impl<E: Simulated> Node<E> {
         let process = self.process.as_ref();
         let process = process
             .filter(|_| fabric.version(self.id, self.id).supports(Capability::ClusterVersion4));
-        let Some(frame) = process.and_then(|it| it.ingress.follow_seals(client)) else { return };
+        let Some(frame) = process.and_then(|it| it.ingress.follow_seals(client, true)) else {
+            return;
+        };
         let mut announcement = SealAnnouncement::decode(&frame).expect("the product's own frame");
         if let (Some(_), [.., earlier, _]) = (&self.traitor, &fabric.chronicle.seal_lists[..]) {
             (announcement.changed, announcement.seals) = (earlier.changed, earlier.digest());
         }
-        fabric.send_answer(self.id, client, &Arc::new(announcement.encode()));
+        fabric.send_answer(self.id, client, &Arc::new(announcement.encode(true)));
     }
 
     /// Tells clients of new seals. A traitor does that too, so that their owner counts on it.
     fn announce_seals(&self, fabric: &mut Fabric) {
         let Some(process) = &self.process else { return };
         let (executor, rejoining) = (process.ledger.executor(), process.is_rejoining());
-        if let Some(announce) = process.ingress.announce_seals(executor, rejoining) {
+        for announce in process.ingress.announce_seals(executor, rejoining) {
             let frame = Arc::new(announce.frame);
             announce.to.iter().for_each(|client| fabric.send_answer(self.id, *client, &frame));
         }

@@ -8,6 +8,7 @@ use conclave_consensus::clients::frames::seal_wire::SealAnnouncement;
 use conclave_consensus::clients::receipt::Disclosure;
 use conclave_consensus::clients::sealing::Draft;
 use conclave_consensus::common::wire;
+use conclave_consensus::execution::governance::InForce;
 use conclave_consensus::execution::governance::extended::{Operation, Reply};
 use conclave_consensus::execution::governance::seals::{Generation, Recipient, Seal, Seals};
 use conclave_crypto::encryption_key::EncryptionKey;
@@ -30,12 +31,18 @@ pub(super) fn targets() -> Vec<Target> {
     seals.prefixes.push(Seal::of(&generation, Default::default()));
     let signed = Signed::sign(generation, &owner, &CLUSTER);
     let show = Operation::ShowGeneration { prefix: "deals/".to_owned(), number: 1 };
+    let mut in_force = InForce::default();
+    in_force.versions.insert("bank".to_owned(), 2);
+    in_force.expelled.insert("globex".to_owned());
+    let announcements = [Vec::new(), wire::encode(&in_force)]
+        .map(|rest| [&b"S"[..], &[7; 80], &rest].concat())
+        .into();
     vec![
         encoded("seal-operation", &[Operation::AddGeneration(Box::new(signed.clone())), show]),
         encoded("seal-reply", &[Reply::Seals(seals), Reply::Generation(Box::new(signed.clone()))]),
-        Target::new("seal-announcement", vec![[&b"S"[..], &[7; 80]].concat()], |input| {
+        Target::new("seal-announcement", announcements, |input| {
             SealAnnouncement::decode(input)
-                .map_or(Verdict::Refused, |it| Verdict::Accepted(it.encode()))
+                .map_or(Verdict::Refused, |it| Verdict::Accepted(it.encode(true)))
         }),
         envelopes(),
         wraps(&signed.value, key),

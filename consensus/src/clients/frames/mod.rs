@@ -8,7 +8,7 @@
 //! | [`lease_timers`] | the time that a lease has left                            |
 //! | [`feed_wire`]    | changes of keys, which replicas push                      |
 //! | [`epoch_wire`]   | changes of members and limits                             |
-//! | [`seal_wire`]    | changes of the sealed prefixes                            |
+//! | [`seal_wire`]    | the seals, the applications' versions and the expulsions  |
 //! | [`browse_wire`]  | blocks, histories, evidence and proofs of rows            |
 //! | [`past_wire`]    | the rows and the changes of a range of keys in the past   |
 //! | [`introduction`] | the keys and the prefix that a newcomer's replica names   |

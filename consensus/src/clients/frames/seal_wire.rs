@@ -1,34 +1,41 @@
-//! The frame by which a replica tells a client which prefixes are sealed.
+//! The frame by which a replica tells a client which prefixes are sealed, and which versions and expulsions are in force.
 //!
 //! It goes only where a connection has the capability [`Seals`](conclave_crypto::versions::Capability::Seals). The replica sends
-//! one unasked after its hello, so that it costs no round trip, and another whenever the seals or the voters have changed.
+//! one unasked after its hello, so that it costs no round trip, and another whenever its content has changed.
 //!
 //! | bytes | content                                       |
 //! |-------|-----------------------------------------------|
 //! | 1     | `S`                                           |
-//! | 80    | a [`SealAnnouncement`] in canonical encoding  |
+//! | 80    | the first four fields of a [`SealAnnouncement`] in canonical encoding |
+//! | rest  | with the capability [`InForce`](conclave_crypto::versions::Capability::InForce): an [`InForce`] in canonical encoding |
 
 use crate::common::types::{Epoch, Sequence};
-use crate::common::wire::{self, WireError};
+use crate::common::wire::{self, CONTROL_BYTES_MAX, WireError};
+use crate::execution::governance::InForce;
 use crate::execution::registry::Registry;
 use conclave_crypto::digest::Digest;
-use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 
 /// No other frame begins with this byte.
 const MARK: &[u8] = b"S";
 
-/// A replica's statement of the list of seals that its disk holds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The bytes of the fields that every announcement has.
+const FIXED_BYTES: usize = 80;
+
+/// A replica's statement of what its disk holds.
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SealAnnouncement {
     /// The epoch that its ledger has reached.
     pub epoch: Epoch,
     /// The digest of that epoch's voters.
     pub members: Digest,
-    /// The height of the last change of the list.
+    /// The height of the last change of the list of seals.
     pub changed: Sequence,
     /// The digest of the list.
     pub seals: Digest,
+    /// The versions and the expulsions; `None` on a connection without the capability for them.
+    pub in_force: Option<Arc<InForce>>,
 }
 
 impl SealAnnouncement {
@@ -40,13 +47,22 @@ impl SealAnnouncement {
             members: registry.membership_digest(),
             changed: registry.seals().changed,
             seals: registry.seals_digest(),
+            in_force: Some(Arc::new(registry.in_force())),
         }
     }
 
-    /// Encodes the frame.
+    /// A value that grows from each announcement of a correct replica to its next one.
     #[must_use]
-    pub fn encode(&self) -> Vec<u8> {
-        [MARK, &wire::encode(self)].concat()
+    pub fn order(&self) -> (Epoch, Sequence, u64) {
+        (self.epoch, self.changed, self.in_force.as_ref().map_or(0, |it| it.order()))
+    }
+
+    /// Encodes the frame, for a connection with or without the capability `InForce`.
+    #[must_use]
+    pub fn encode(&self, has_in_force: bool) -> Vec<u8> {
+        let fixed = wire::encode(&(self.epoch, self.members, self.changed, self.seals));
+        let rest = self.in_force.as_deref().filter(|_| has_in_force).map(wire::encode);
+        [MARK, &fixed, &rest.unwrap_or_default()].concat()
     }
 
     /// Reads a frame.
@@ -54,7 +70,11 @@ impl SealAnnouncement {
     /// # Errors
     /// When the frame holds no announcement.
     pub fn decode(frame: &[u8]) -> Result<Self, WireError> {
-        wire::decode(frame.strip_prefix(MARK).unwrap_or_default(), wire::CONTROL_BYTES_MAX)
+        let body = frame.strip_prefix(MARK).unwrap_or_default();
+        let (fixed, rest) = body.split_at(body.len().min(FIXED_BYTES));
+        let (epoch, members, changed, seals) = wire::decode(fixed, FIXED_BYTES)?;
+        let in_force = (!rest.is_empty()).then(|| wire::decode(rest, CONTROL_BYTES_MAX));
+        Ok(Self { epoch, members, changed, seals, in_force: in_force.transpose()? })
     }
 }
 

@@ -64,6 +64,8 @@ pub enum Inquiry {
         /// The key.
         key: String,
     },
+    /// The forms of this version in the replica's program, for an owner who is about to vote on it.
+    NativeForms(String, u32),
 }
 
 /// The answer to an [`Inquiry`].

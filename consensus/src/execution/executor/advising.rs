@@ -57,6 +57,10 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
                 ))
             }
             _ if *sender != Sender::Owner && !mistake!("anybody-rehearses") => None,
+            Inquiry::NativeForms(name, version) => {
+                let forms = self.applications.find(name, *version).and_then(|it| it.forms());
+                forms.map(Advice::Forms).filter(Advice::is_shown)
+            }
             Inquiry::Rehearse(deploy) => self.rehearse(key, deploy)?,
             Inquiry::CheckEvents(deploy) => {
                 let refusal = self.registry.refusal_of_events(&*self.storage, deploy)?;

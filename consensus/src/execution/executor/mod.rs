@@ -341,6 +341,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         let storage = self.storage.clone();
         let mut view = BlockView::new(&*storage);
         let timestamp = self.block_timestamp(batch.timestamp);
+        let in_force_order = self.registry.in_force_order();
         self.lease_changes = LeaseChanges::default();
         self.registry.pass_time(&mut view, timestamp);
         self.close_revoked_sessions(&mut view)?;
@@ -385,7 +386,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         write_state(&mut write, dirty_key(self.tip.interval_start, height), overlay);
         let checkpoint =
             self.advance(&mut write, &header, hash, batch.checkpoint, &next, &batch)?;
-        storage.write(write, self.durability_of(height))?;
+        storage.write(write, self.durability_of(height, in_force_order))?;
         self.changelog.trim(&*storage)?;
         let checkpoint = match checkpoint {
             Some(pending) => Some(self.job(pending, Some(storage.snapshot()?))),

@@ -19,9 +19,12 @@ const PLAIN_VALUE: &str = "this prefix is sealed, and takes only values that a c
     the value was not stored, but every replica has seen it";
 
 impl<S: Storage, M: StateMachine> Executor<S, M> {
-    /// A block that changes the seals is synced, because the replica announces the change at once, and its owner relies on that.
-    pub(super) fn durability_of(&self, height: Sequence) -> Durability {
-        if self.registry.seals().changed == height && !mistake!("seal-announced-before-sync") {
+    /// A block that changes the seals, a version or the expulsions is synced, because the replica announces the change at once, and
+    /// the owners rely on that. `order` is the [order](crate::execution::governance::InForce::order) before the block.
+    pub(super) fn durability_of(&self, height: Sequence, order: u64) -> Durability {
+        let changes_seals =
+            self.registry.seals().changed == height && !mistake!("seal-announced-before-sync");
+        if changes_seals || self.registry.in_force_order() != order {
             Durability::Synced
         } else {
             Durability::Buffered

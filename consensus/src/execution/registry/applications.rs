@@ -8,7 +8,7 @@ use crate::common::wire;
 use crate::execution::applications::Failure;
 use crate::execution::governance::{
     APPLICATIONS_MAX, ClosedPrefixes, Closing, Denial, Deploy, DeployRun, Deployment, Deployments,
-    EventPrefixes, Motion, SETUP_BYTES_MAX,
+    EventPrefixes, InForce, Motion, SETUP_BYTES_MAX, in_force,
 };
 use crate::execution::kv::prefix_end;
 use crate::execution::sessions::RequestPosition;
@@ -25,6 +25,19 @@ impl Registry {
     #[must_use]
     pub fn deployments(&self) -> &Deployments {
         &self.deployments
+    }
+
+    /// Their versions, and the expulsions.
+    #[must_use]
+    pub fn in_force(&self) -> InForce {
+        let expelled = self.governance().map(|it| it.former_names.clone());
+        InForce::new(&self.deployments, expelled.unwrap_or_default())
+    }
+
+    /// The [order](InForce::order) of that value. It is cheap enough to compute for every block.
+    pub(crate) fn in_force_order(&self) -> u64 {
+        let versions = self.deployments.0.values().filter_map(|it| it.version);
+        in_force::order(versions, self.governance().map_or(0, |it| it.former_names.len()))
     }
 
     /// The prefixes of their events.

@@ -48,8 +48,8 @@ impl Replica {
     }
 
     /// Its latest announcement of the seals on its present connection.
-    pub(super) fn seals(&self) -> Option<SealAnnouncement> {
-        self.connection.as_ref()?.seals
+    pub(super) fn seals(&self) -> Option<&SealAnnouncement> {
+        self.connection.as_ref()?.seals.as_ref()
     }
 
     /// The place for that announcement, if it is connected.

@@ -1,4 +1,4 @@
-//! Keeps the replicas' announcements of the sealed prefixes.
+//! Keeps the replicas' announcements of the sealed prefixes, the versions and the expulsions.
 
 use super::{Callers, ClientCore, Effect};
 use crate::clients::client::announced_seals::AnnouncedSeals;
@@ -12,16 +12,24 @@ impl<C: Callers> ClientCore<C> {
     #[must_use]
     pub fn announced_seals(&self) -> AnnouncedSeals {
         let (sizes, own) = (self.members.sizes(), self.members.own().clone());
-        let mut announced = AnnouncedSeals { sizes, lists: Vec::new(), awaited: Vec::new(), own };
+        let mut announced = AnnouncedSeals {
+            sizes,
+            lists: Vec::new(),
+            in_force: Vec::new(),
+            awaited: Vec::new(),
+            own,
+        };
         for (id, replica) in self.replicas.iter().filter(|_| !self.observes) {
             match (replica.version(), replica.seals()) {
                 // A replica of an earlier release cannot take part in a cluster that has seals.
                 (Some(version), _) if !version.supports(Capability::Seals) => {
                     announced.lists.push((*id, Sequence(0), Seals::default().digest()));
+                    announced.in_force.push((*id, None));
                 }
                 // A quorum of other voters need not share a replica with the one that has announced a change.
                 (_, Some(it)) if it.members == self.members.digest() => {
                     announced.lists.push((*id, it.changed, it.seals));
+                    announced.in_force.push((*id, it.in_force.clone()));
                 }
                 (Some(_), _) => announced.awaited.push(*id),
                 (None, _) => announced.awaited.extend((!replica.was_tried).then_some(*id)),
@@ -35,8 +43,7 @@ impl<C: Callers> ClientCore<C> {
             return;
         };
         // Two threads of the replica send announcements, so they may overtake each other.
-        let order = |it: &SealAnnouncement| (it.epoch, it.changed);
-        if known.is_none_or(|known| order(&known) <= order(&announced)) {
+        if known.as_ref().is_none_or(|known| known.order() <= announced.order()) {
             *known = Some(announced);
             self.effects.push_back(Effect::Learned);
         }
