@@ -65,6 +65,8 @@ pub struct Client {
     keeps_envelopes: bool,
     /// The other organizations that may read what it writes, if it has named them.
     sealed_for: Option<Arc<Readers>>,
+    /// The prefixes for plain values that the caller has added to those of the home.
+    pub(crate) public_prefixes: Arc<[Vec<u8>]>,
     pub(crate) policy: Policy,
 }
 
@@ -273,6 +275,7 @@ impl Client {
             quorum_reads,
             keeps_envelopes,
             sealed_for: None,
+            public_prefixes: Arc::default(),
             policy: Policy::default(),
         })
     }

@@ -1,6 +1,8 @@
 //! A client's knowledge of the sealed prefixes, and the files of its home that go with it.
 
 use conclave_config::ConfigError;
+use conclave_config::files::directory_of;
+use conclave_config::home::client_config::ClientConfig;
 use conclave_config::home::encryption_keys::EncryptionKeys;
 use conclave_config::home::seals_file::SealsFile;
 use conclave_consensus::clients::sealing::Keyring;
@@ -24,6 +26,10 @@ pub(crate) struct SealState {
     pub(crate) keys: Mutex<EncryptionKeys>,
     /// Whether `keys` has had files, or this owner has derived a key. A write must not wait for that lock.
     has_key: AtomicBool,
+    /// The home's prefixes for plain values, which count if it has a key.
+    pub(crate) public_prefixes: RwLock<Vec<String>>,
+    /// The path of `client.toml`.
+    settings: PathBuf,
     /// The client's own entry, as it was last read.
     pub(crate) entry: RwLock<Option<Arc<ClientEntry>>>,
     /// Held while the list or a generation is read, so that concurrent callers share the read. It holds the time at which the
@@ -64,6 +70,8 @@ impl SealState {
             keyring: RwLock::new(keyring),
             has_key: (keys.has_files() || file.key_number > 0).into(),
             keys: Mutex::new(keys),
+            public_prefixes: RwLock::new(home.config.public_prefixes.clone()),
+            settings: home.config.path.clone(),
             entry: RwLock::new(entry.map(Arc::new)),
             reading: tokio::sync::Mutex::default(),
             started: Instant::now(),
@@ -144,5 +152,12 @@ impl SealState {
             self.refresh_keys(&mut keys);
         }
         self.exchange_with_file();
+    }
+
+    /// Reads the public prefixes again, since `sealed key` changes them while a gateway runs.
+    pub(crate) fn reload_public_prefixes(&self) {
+        if let Ok(config) = ClientConfig::load(directory_of(&self.settings)) {
+            *self.public_prefixes.write() = config.public_prefixes;
+        }
     }
 }

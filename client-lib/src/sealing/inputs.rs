@@ -42,7 +42,7 @@ impl Client {
             let json = serde_json::json!(wrapped).to_string();
             keyring.check_outgoing(Outgoing::Input(&json), readers.as_ref()).map(|()| wrapped)
         };
-        self.with_secrets(&[prefix.as_bytes()], called, wrap).await
+        self.encrypting(&[prefix.as_bytes()], called, wrap).await
     }
 
     /// The organization whose envelopes this client makes.

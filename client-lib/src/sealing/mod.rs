@@ -5,7 +5,9 @@
 //!
 //! - A write fails with [`ErrorKind::Sealed`](crate::ErrorKind::Sealed) if the client cannot encrypt it, and nothing is sent. So
 //!   does a request that compares or sorts sealed values. [`Client::compare_and_swap`] works, because it compares in the client.
-//! - A value outside all seals is public. [`Client::with_sealed_for`] names the readers, so that a mistyped key publishes nothing.
+//! - A value outside all seals is public. So a home with an encryption key sends one only under a
+//!   [public prefix](Client::with_public_prefix), and a mistyped key publishes nothing.
+//! - [`Client::with_sealed_for`] names the readers, so that no seal with further recipients is used.
 //! - If a read cannot decrypt a value, it returns the envelope, so that one such value does not fail a whole listing or watch.
 //!   [`Client::protection`] tells an envelope from a plain value, and [`Client::open`] says why decryption failed.
 //!
@@ -29,6 +31,7 @@ mod handing_out;
 mod inputs;
 mod owner;
 mod permission;
+mod public;
 mod reading;
 mod recipients;
 mod writing;

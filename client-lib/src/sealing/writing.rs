@@ -2,7 +2,7 @@
 
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::clients::sealing::{Keyring, Outgoing, Withheld};
-use conclave_consensus::execution::governance::RecoveryPart;
+use conclave_consensus::execution::governance::{InForce, RecoveryPart};
 use conclave_consensus::execution::kv::{HasValues, KeyValue};
 use conclave_crypto::envelope::is_marked;
 use std::borrow::Cow;
@@ -18,10 +18,16 @@ impl Client {
     /// # Errors
     /// As [`Self::put`].
     pub async fn seal(&self, key: &[u8], mut value: Vec<u8>) -> Result<Vec<u8>, ClientError> {
+        self.seal_each(vec![(key, &mut value)]).await?;
+        Ok(value)
+    }
+
+    /// As [`Self::seal`], for several values in place.
+    #[doc(hidden)]
+    pub async fn seal_each(&self, puts: Vec<(&[u8], &mut Vec<u8>)>) -> Result<(), ClientError> {
         let called = Instant::now();
         self.confirm_list(called).await?;
-        self.seal_all(vec![(key, &mut value)], true, called).await?;
-        Ok(value)
+        self.seal_all(puts, true, called).await
     }
 
     /// Checks that this client can encrypt the values of this key, if it lies under a seal.
@@ -31,7 +37,7 @@ impl Client {
     pub async fn check_can_seal(&self, key: &[u8]) -> Result<(), ClientError> {
         let called = Instant::now();
         self.confirm_list(called).await?;
-        self.with_secrets(&[key], called, |keyring| Ok(keyring.secrets_to_write(key).map(drop)?))
+        self.encrypting(&[key], called, |keyring| Ok(keyring.secrets_to_write(key).map(drop)?))
             .await
     }
 
@@ -40,8 +46,9 @@ impl Client {
     /// # Errors
     /// The error that a write would get.
     pub async fn check_can_write(&self, key: &[u8]) -> Result<(), ClientError> {
-        self.seal(key, b"a value".into()).await?;
-        self.check_permission(&[key], Instant::now()).await
+        let stored = self.seal(key, b"a value".into()).await?;
+        self.check_permission(&[key], Instant::now()).await?;
+        self.check_public(Outgoing::Put(key, &stored))
     }
 
     /// Returns the request with its sealed values encrypted, so that it is safe to send.
@@ -59,25 +66,23 @@ impl Client {
             return Ok(Cow::Borrowed(request));
         }
         Box::pin(async {
+            if !state.has_key() {
+                state.reload_if_due();
+            }
             for examined in request.examined() {
-                state
-                    .keyring
-                    .read()
-                    .check_outgoing(Outgoing::Examined(&examined), self.sealed_for())?;
+                let examined = Outgoing::Examined(&examined);
+                state.keyring.read().check_outgoing(examined, self.sealed_for())?;
+                self.check_public(examined)?;
             }
             let mut sealed = request.clone();
             self.seal_all(sealed.puts_mut(), !self.keeps_envelopes(), called).await?;
             let puts = sealed.puts_mut();
-            if !state.has_key() {
-                state.reload_if_due();
-            }
             if state.has_key() && puts.iter().any(|(_, value)| !is_marked(value)) {
-                self.check_permission(
-                    &Vec::from_iter(puts.into_iter().map(|(key, _)| key)),
-                    called,
-                )
-                .await?;
+                self.check_permission(&Vec::from_iter(puts.iter().map(|(key, _)| *key)), called)
+                    .await?;
             }
+            puts.iter()
+                .try_for_each(|(key, value)| self.check_public(Outgoing::Put(key, value)))?;
             Ok(Cow::Owned(sealed))
         })
         .await
@@ -147,7 +152,26 @@ impl Client {
                 keyring.check_outgoing(Outgoing::Put(key, value), readers.as_ref())
             })
         };
-        self.with_secrets(&keys, called, seal).await
+        self.encrypting(&keys, called, seal).await
+    }
+
+    /// As [`Self::with_secrets`], and fails if an expelled organization could read what is encrypted for one of these keys.
+    pub(super) async fn encrypting<T>(
+        &self,
+        keys: &[&[u8]],
+        called: Instant,
+        act: impl FnOnce(&Keyring) -> Result<T, Withheld>,
+    ) -> Result<T, ClientError> {
+        let seals = self.known_seals();
+        let is_sealed = keys.iter().any(|key| seals.over(key).is_some());
+        let in_force = if is_sealed { Some(self.expelled(called).await?) } else { None };
+        let act = |keyring: &Keyring| {
+            if let Some(InForce { expelled, .. }) = in_force.as_deref() {
+                keys.iter().try_for_each(|key| keyring.check_recipients(key, expelled))?;
+            }
+            act(keyring)
+        };
+        self.with_secrets(keys, called, act).await
     }
 
     /// Runs `act` once the keyring has all that a write of these keys needs.

@@ -6,6 +6,7 @@
 //! key = "key"
 //! session = "session.json"            # optional: where the session of the last process is remembered
 //! timeout_ms = 10000                  # optional: how long a command waits for its answer
+//! public_prefixes = ["prices/"]       # optional: where a home with an encryption key may write plain values
 //!
 //! [addresses]                         # optional: where replicas serve clients now, by id, if not where the genesis says
 //! 2 = "node2.example.org:27101"
@@ -13,7 +14,7 @@
 
 use crate::client_key::{self, KeyAccess};
 use crate::error::ConfigError;
-use crate::files::directory_of;
+use crate::files::{directory_of, replace_file};
 use crate::genesis;
 use crate::home::addresses::{Addresses, addresses, check_addresses};
 use crate::home::file_names;
@@ -28,9 +29,13 @@ use std::time::Duration;
 /// The name of the file in a client's home.
 pub const FILE_NAME: &str = file_names::CLIENT;
 
+const PUBLIC_PREFIXES: &str = "public_prefixes";
+
 /// A client's file, each path already joined to the directory of the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientConfig {
+    /// The file itself.
+    pub path: PathBuf,
     /// The genesis file.
     pub genesis: PathBuf,
     /// The cluster id that the genesis must have, where it is pinned.
@@ -43,6 +48,8 @@ pub struct ClientConfig {
     pub timeout: Duration,
     /// Where replicas serve clients, if not where the genesis says.
     pub addresses: Addresses,
+    /// The prefixes under which the client sends plain values although its home has an encryption key.
+    pub public_prefixes: Vec<String>,
 }
 
 impl ClientConfig {
@@ -73,17 +80,47 @@ impl ClientConfig {
     pub fn parse(path: &Path, text: &str) -> Result<Self, ConfigError> {
         let source = Source::new(path, text);
         let table = source.parse()?;
-        let keys = ["genesis", "cluster", "key", "session", "timeout_ms", "addresses"];
+        let keys =
+            ["genesis", "cluster", "key", "session", "timeout_ms", PUBLIC_PREFIXES, "addresses"];
         let file = Section::root(source, &table, &keys)?;
         let timeout_ms = file.optional_integer("timeout_ms", 1..=86_400_000)?;
         Ok(Self {
+            path: path.to_owned(),
             genesis: file.path("genesis", "../genesis.toml")?,
             cluster: cluster(&file)?,
             key: file.path("key", "key")?,
             session: file.path("session", "session.json")?,
             timeout: Duration::from_millis(timeout_ms.unwrap_or(Self::TIMEOUT_MS)),
             addresses: addresses(&file)?,
+            public_prefixes: file
+                .strings(PUBLIC_PREFIXES, "a list of texts, as in [\"prices/\"]")?,
         })
+    }
+
+    /// Adds public prefixes to the file, and keeps the rest of its text.
+    ///
+    /// # Errors
+    /// When the file cannot be read or written, or its content is invalid.
+    pub fn add_public_prefixes(&self, added: &[String]) -> Result<(), ConfigError> {
+        let mut text = document::read(&self.path)?;
+        let mut prefixes = Self::parse(&self.path, &text)?.public_prefixes;
+        prefixes.extend_from_slice(added);
+        prefixes.sort();
+        prefixes.dedup();
+        let list = toml::Value::from(prefixes).to_string();
+        let table = Source::new(&self.path, &text).parse()?.into_inner();
+        let (place, new) = match table.get(PUBLIC_PREFIXES) {
+            Some(value) => (value.span(), list),
+            // Below the heading of a table, the key would belong to that table.
+            None => {
+                let first = table.keys().map(|it| it.span().start).min().unwrap_or(0);
+                let line = text[..first].rfind('\n').map_or(0, |at| at + 1);
+                (line..line, format!("{PUBLIC_PREFIXES} = {list}\n"))
+            }
+        };
+        drop(table);
+        text.replace_range(place, &new);
+        replace_file(&self.path, &text)
     }
 }
 
@@ -151,6 +188,7 @@ impl ClientHome {
     pub fn of_node(home: &Path) -> Result<Self, ConfigError> {
         let NodeHome { config, genesis, cluster, key, .. } = NodeHome::load(home)?;
         let config = ClientConfig {
+            path: home.join(FILE_NAME),
             genesis: config.genesis,
             cluster: Some(cluster),
             // A client looks for the members file beside its key.
@@ -159,7 +197,32 @@ impl ClientHome {
             session: home.join(file_names::NODE).join("session.json"),
             timeout: Duration::from_millis(ClientConfig::TIMEOUT_MS),
             addresses: Addresses::new(),
+            public_prefixes: Vec::new(),
         };
         Ok(Self { config, genesis, cluster, key, entry: None })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn public_prefixes_are_added_to_any_valid_file_and_its_comments_stay() {
+        let home = tempfile::tempdir().unwrap();
+        for before in [
+            "# ours",
+            "# ours\r\n[addresses]\r\n",
+            "key = 'key' # ours\npublic_prefixes = [\n'b/',\n]",
+        ] {
+            std::fs::write(home.path().join(FILE_NAME), before).unwrap();
+            for added in ["b/", "a \"\\/"] {
+                ClientConfig::load(&home).unwrap().add_public_prefixes(&[added.into()]).unwrap();
+            }
+            assert_eq!(ClientConfig::load(&home).unwrap().public_prefixes, ["a \"\\/", "b/"]);
+            assert!(
+                std::fs::read_to_string(home.path().join(FILE_NAME)).unwrap().contains("# ours")
+            );
+        }
     }
 }

@@ -210,6 +210,23 @@ impl<'a> Section<'a> {
             .error(Some(line), format!("unknown key {} in {}; {advice}", shown(word), self.name)))
     }
 
+    /// The texts of the list under `key`; none if there is no such key.
+    pub(crate) fn strings(&self, key: &str, expected: &str) -> Result<Vec<String>, ConfigError> {
+        let Some(value) = self.table.get(key) else { return Ok(Vec::new()) };
+        let items =
+            value.get_ref().as_array().ok_or_else(|| self.unexpected(key, value, expected))?;
+        let texts = items.iter().map(|item| {
+            let text = item.get_ref().as_str().map(str::to_owned);
+            text.ok_or_else(|| {
+                self.error_at(
+                    key,
+                    format!("`{key}` has an item without quotes; expected {expected}"),
+                )
+            })
+        });
+        texts.collect()
+    }
+
     /// The texts in the table under `key`, whose keys are not known beforehand, each with its line.
     pub(crate) fn texts(
         &self,

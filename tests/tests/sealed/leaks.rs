@@ -21,7 +21,7 @@ fn no_way_to_write_or_compare_shows_a_value_to_a_replica() {
         imports(&cluster);
         etcd_routes(&cluster);
         recovery(&cluster);
-        cluster.conclave(0, &["put", "open/1", PUBLIC]).succeeds();
+        cluster.conclave(0, &["put", "open/1", PUBLIC, "--public"]).succeeds();
         cluster.wait_settled(1);
         cluster.stop_all();
         for node in &cluster.nodes {

@@ -3,6 +3,7 @@
 use conclave_client::cli::for_demo::Cluster;
 use conclave_client::cli::output::Failure;
 use serde_json::Value;
+use std::fs;
 use std::path::Path;
 
 use super::commands::owner;
@@ -26,6 +27,13 @@ impl Story {
         self.conclave(&["sealed", "create", PREFIX, &recipient.to_string_lossy()], &owner(SELLER))
             .await?;
         for id in [SELLER, PARTNER] {
+            for file in ["client.toml", "key"] {
+                let (from, to) =
+                    (self.directory.join(format!("client{id}")), self.directory.join(client(id)));
+                let copied =
+                    fs::create_dir_all(&to).and_then(|()| fs::copy(from.join(file), to.join(file)));
+                copied.map_err(|error| wrong(format!("cannot make {}: {error}", to.display())))?;
+            }
             self.conclave(&["sealed", "key", "--out", &self.path(&client(id))], &owner(id)).await?;
         }
         let key = format!("{PREFIX}{SHIPMENT}");
@@ -70,17 +78,16 @@ impl Story {
     }
 }
 
-/// The home of an organization's client.
+/// The home from which an organization handles deals. A home with an encryption key withholds plain values, so it is not the one
+/// that writes the rest of the story.
 fn client(id: usize) -> String {
-    format!("client{id}")
+    if [SELLER, PARTNER].contains(&id) { format!("deals{id}") } else { format!("client{id}") }
 }
 
 /// Whether this file, or any file below this directory, has these bytes. A replica may remove files meanwhile.
 fn contains(path: &Path, text: &[u8]) -> bool {
-    match std::fs::read_dir(path) {
+    match fs::read_dir(path) {
         Ok(entries) => entries.flatten().any(|entry| contains(&entry.path(), text)),
-        Err(_) => {
-            std::fs::read(path).is_ok_and(|bytes| memchr::memmem::find(&bytes, text).is_some())
-        }
+        Err(_) => fs::read(path).is_ok_and(|bytes| memchr::memmem::find(&bytes, text).is_some()),
     }
 }

@@ -149,6 +149,7 @@ impl Identities {
         };
         loop {
             let mut config = self.home.config.clone();
+            config.public_prefixes = vec![String::new()];
             config.session = self.directory.path().join(index.to_string());
             let (genesis, cluster) = (self.home.genesis.clone(), self.home.cluster);
             let home = ClientHome { config, genesis, cluster, key: self.key(index), entry: None };

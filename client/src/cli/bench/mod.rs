@@ -126,7 +126,8 @@ impl Bench {
         let consistency =
             self.reads.map(|level| level.consistency(client.genesis())).transpose()?;
         let consistency = consistency.unwrap_or_default();
-        let client = client.with_consistency(consistency);
+        // Its values are random, and no secrets.
+        let client = client.with_consistency(consistency).with_public_prefix("");
         let measured = self.measure_spread(&client, consistency, common).await;
         close(&client).await;
         let report = measured?;

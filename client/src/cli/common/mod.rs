@@ -14,6 +14,7 @@ pub(crate) mod sealed_values;
 pub(crate) mod secret_fields;
 mod streams;
 pub(crate) mod typed;
+pub(crate) mod visibility;
 
 pub(crate) use streams::{
     print_aside, read_file, read_stdin, text_of, while_read, write_out, write_value,

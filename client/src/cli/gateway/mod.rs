@@ -15,7 +15,7 @@ use std::pin::pin;
 use std::time::Duration;
 use tokio::sync::Notify;
 
-use super::common::sealed_for::SealedFor;
+use super::common::visibility::Visibility;
 use super::common::{Common, STATUS_TIMEOUT, interrupted, run_blocking, runtime};
 use super::output::{Failure, Format, print, print_json};
 use api::Api;
@@ -46,7 +46,7 @@ pub(super) struct Gateway {
     #[arg(long, value_name = "PREFIX")]
     namespace: Option<String>,
     #[command(flatten)]
-    sealed_for: SealedFor,
+    visibility: Visibility,
     /// Lets clients call applications
     #[arg(long)]
     allow_calls: bool,
@@ -82,7 +82,7 @@ impl Gateway {
             watched = &mut signal => return watched,
             bound = self.listening.bind() => bound?,
         };
-        let connect = || common.connect().map(|it| self.sealed_for.apply(it));
+        let connect = || common.connect().map(|it| self.visibility.apply(it));
         let backend = Backend::new(connect()?, connect()?);
         let (url, mut advertised) = (server.url(), self.advertise_client_url.into_iter());
         let identity = Identity {

@@ -9,8 +9,8 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use crate::cli::common::receipt_file::ReceiptTo;
-use crate::cli::common::sealed_for::SealedFor;
 use crate::cli::common::typed::Typed;
+use crate::cli::common::visibility::Visibility;
 use crate::cli::common::{
     Common, ENTRY_HEADER, entry_json, entry_row, print_aside, read_file, read_stdin, sealed_values,
 };
@@ -39,7 +39,7 @@ pub(crate) struct Cas {
     #[command(flatten)]
     typed: Typed,
     #[command(flatten)]
-    sealed_for: SealedFor,
+    visibility: Visibility,
     #[command(flatten)]
     receipt: ReceiptTo,
 }
@@ -75,7 +75,7 @@ impl Cas {
     pub(crate) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
         let key = self.typed.key(&self.key)?;
         let (expected, new) = self.values(common).await?;
-        let client = self.sealed_for.apply(common.connect_for(&self.receipt)?);
+        let client = self.visibility.apply(common.connect_for(&self.receipt)?);
         let mut receipt = self.receipt.open(client.genesis()).await?;
         let printed = !receipt.takes_stdout();
         common.writes();

@@ -12,8 +12,8 @@ use std::io::IsTerminal as _;
 
 use crate::cli::application::explain_refusal;
 use crate::cli::common::receipt_file::ReceiptTo;
-use crate::cli::common::sealed_for::SealedFor;
 use crate::cli::common::typed::Typed;
+use crate::cli::common::visibility::Visibility;
 use crate::cli::common::{Common, read_stdin};
 use crate::cli::coordination::lease::parse_id;
 use crate::cli::output::{Failure, Format, Table, print, print_json};
@@ -37,7 +37,7 @@ pub(crate) struct Put {
     #[command(flatten)]
     typed: Typed,
     #[command(flatten)]
-    sealed_for: SealedFor,
+    visibility: Visibility,
     #[command(flatten)]
     receipt: ReceiptTo,
 }
@@ -57,7 +57,7 @@ impl Put {
             Some(value) => self.typed.value(value, common)?,
             None => self.read_value().await?,
         };
-        let client = self.sealed_for.apply(common.connect_for(&self.receipt)?);
+        let client = self.visibility.apply(common.connect_for(&self.receipt)?);
         let mut receipt = self.receipt.open(client.genesis()).await?;
         let printed = !receipt.takes_stdout();
         common.writes();

@@ -10,7 +10,7 @@ use conclave_consensus::execution::kv::{Operation, OperationResult};
 use serde_json::{Map, Value, json};
 
 use crate::cli::common::receipt_file::ReceiptTo;
-use crate::cli::common::sealed_for::SealedFor;
+use crate::cli::common::visibility::Visibility;
 use crate::cli::common::{Common, entry_json, found_json, print_aside, read_stdin, text_of};
 use crate::cli::common::{call_text, sealed_values};
 use crate::cli::output::{Failure, Format, Table, json_line, warn};
@@ -49,7 +49,7 @@ Different from etcd on purpose:
     such as --ignore-value, is refused unless it is in quotes.")]
 pub(crate) struct Txn {
     #[command(flatten)]
-    sealed_for: SealedFor,
+    visibility: Visibility,
     #[command(flatten)]
     receipt: ReceiptTo,
 }
@@ -65,7 +65,7 @@ impl Txn {
         if let Some(warning) = script::warning(&transaction) {
             warn(warning);
         }
-        let client = self.sealed_for.apply(common.connect_for(&self.receipt)?);
+        let client = self.visibility.apply(common.connect_for(&self.receipt)?);
         let mut receipt = self.receipt.open(client.genesis()).await?;
         let printed = !receipt.takes_stdout();
         if writes(&transaction.then) || writes(&transaction.otherwise) {
@@ -124,7 +124,7 @@ impl Txn {
 
     /// Runs a script that compares revisions.
     async fn call(self, common: &Common, txn: call::Txn) -> Result<ExitCode, Failure> {
-        let client = self.sealed_for.apply(common.connect_for(&self.receipt)?);
+        let client = self.visibility.apply(common.connect_for(&self.receipt)?);
         let mut receipt = self.receipt.open(client.genesis()).await?;
         let printed = !receipt.takes_stdout();
         let op = Op::Txn(txn);

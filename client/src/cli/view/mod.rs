@@ -50,7 +50,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use super::common::Common;
-use super::common::sealed_for::SealedFor;
+use super::common::visibility::Visibility;
 use super::output::{Failure, print};
 use members::Owner;
 pub use server::Page;
@@ -76,13 +76,13 @@ pub(super) struct View {
     #[arg(long, value_name = "HOME")]
     owner: Option<PathBuf>,
     #[command(flatten)]
-    sealed_for: SealedFor,
+    visibility: Visibility,
 }
 
 impl View {
     pub(super) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
         let mut page = Page::bind(self.listen).await?;
-        let client = self.sealed_for.apply(common.connect_with_receipts()?);
+        let client = self.visibility.apply(common.connect_with_receipts()?);
         if let Some(home) = self.owner {
             let home = ClientHome::load(home)?;
             if home.genesis != *client.genesis() {

@@ -88,6 +88,23 @@ pub enum Cause {
         "the value is not for the present recipients; those from before the prefix was taken over can read it with their keys of that time"
     )]
     BeforeTakeover,
+    /// A recipient was expelled, and the sealing organization has yet to remove it.
+    #[error(
+        "its recipient {recipient:?} was expelled and could read the value, so nothing was sent; an owner of {sealer:?} has to run \
+         `conclave sealed renew`"
+    )]
+    RecipientExpelled {
+        /// The expelled organization.
+        recipient: String,
+        /// The sealing organization.
+        sealer: String,
+    },
+    /// The sealing organization was expelled.
+    #[error(
+        "{0:?} has sealed it, was expelled and could read the value, so nothing was sent; an owner of another recipient has to run \
+         `conclave sealed create --take-over`"
+    )]
+    SealerExpelled(String),
 }
 
 impl Cause {

@@ -3,6 +3,7 @@
 use super::inputs::{OPENED, envelopes_in, has_opened};
 use super::{Cause, Keyring, SealError};
 use crate::execution::governance::seals::{Generation, Seal};
+use crate::execution::kv::call::KeyRange;
 use crate::execution::kv::{Examined, HasValues};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::envelope::Envelope;
@@ -36,6 +37,12 @@ pub enum Withheld {
         "{0:?} is under no sealed prefix, so every organization could read its value; check it against `conclave sealed list`"
     )]
     Unsealed(String),
+    /// The home has an encryption key, and this key lies under neither a seal nor a public prefix.
+    #[error(
+        "{0:?} is under no sealed prefix, so every organization could read its value; check it against `conclave sealed list`, or if \
+         the value is public, add --public, or list its prefix in public_prefixes of client.toml (`conclave sealed key --public PREFIX`)"
+    )]
+    NotPublic(String),
     /// The seal over this key has these recipients, which the writer has not named.
     #[error(
         "{0:?} is also sealed for {1:?}; if they may read it, give this command or gateway one --sealed-for for each (in a URL, sealed_for), and otherwise choose another prefix or have the seal changed"
@@ -61,6 +68,34 @@ pub enum Withheld {
 impl From<SealError> for Withheld {
     fn from(error: SealError) -> Self {
         Self::Sealed(error)
+    }
+}
+
+impl Outgoing<'_> {
+    /// Checks that a plain value is meant for keys under one of these prefixes. A home with an encryption key asks this, so that a
+    /// mistyped key publishes nothing.
+    ///
+    /// # Errors
+    /// If the value is neither empty nor an envelope, and no prefix covers its keys.
+    pub fn check_public<'p>(
+        self,
+        mut prefixes: impl Iterator<Item = &'p [u8]>,
+    ) -> Result<(), Withheld> {
+        let (first, range, value) = match self {
+            Self::Put(key, value) => (key, None, value),
+            Self::Examined(Examined { keys, value: Some(value) }) => {
+                (&keys.from[..], Some(keys), *value)
+            }
+            Self::Examined(_) | Self::Input(_) => return Ok(()),
+        };
+        let covers = |prefix: &[u8]| {
+            first.starts_with(prefix) && range.is_none_or(|it| KeyRange::prefix(prefix).covers(it))
+        };
+        if value.is_empty() || secret_of(value).is_some() || prefixes.any(covers) {
+            Ok(())
+        } else {
+            Err(Withheld::NotPublic(text(first)))
+        }
     }
 }
 
@@ -100,6 +135,29 @@ impl Keyring {
                 }),
             },
         }
+    }
+
+    /// Checks that the seal over this key has no expelled recipient. Nothing may be [missing](Self::missing_to_write).
+    ///
+    /// # Errors
+    /// If it has one. Nothing may be encrypted for that seal then.
+    pub fn check_recipients(
+        &self,
+        key: &[u8],
+        expelled: &BTreeSet<String>,
+    ) -> Result<(), SealError> {
+        let newest = self.list().over(key).and_then(|seal| self.generation(&seal.prefix));
+        let Some(newest) = newest.map(|it| &it.value) else { return Ok(()) };
+        let sealer = &newest.organization;
+        let cause = match newest.recipients().find(|it| expelled.contains(&it.organization)) {
+            _ if expelled.contains(sealer) => Cause::SealerExpelled(sealer.clone()),
+            Some(it) => Cause::RecipientExpelled {
+                recipient: it.organization.clone(),
+                sealer: sealer.clone(),
+            },
+            None => return Ok(()),
+        };
+        Err(cause.under(&newest.prefix))
     }
 
     /// Checks a value that is to be sent as it is.

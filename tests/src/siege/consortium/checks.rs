@@ -15,7 +15,10 @@ const PUBLIC_MARKER: &str = "marker-that-is-plain";
 
 /// Waits until all replicas have the whole ledger, and exports it on each server to the files `blocks` and `state`.
 pub(super) fn prepare(world: &World) {
-    world.organization(HARBOR).command(&format!("put $ORG/end {PUBLIC_MARKER}")).succeeds();
+    world
+        .organization(HARBOR)
+        .command(&format!("put $ORG/end {PUBLIC_MARKER} --public"))
+        .succeeds();
     let heights = world.members.iter().map(|it| it.node.status_number("height").expect("it runs"));
     let height = heights.max().expect("there are members");
     concurrently(&world.members, |member| {

@@ -18,7 +18,7 @@ use std::time::Duration;
 use tempfile::NamedTempFile;
 
 use super::describe;
-use crate::cli::common::sealed_for::SealedFor;
+use crate::cli::common::visibility::Visibility;
 use crate::cli::common::{Common, closing, runtime};
 use crate::cli::coordination::interrupts::Interrupts;
 use crate::cli::coordination::job::{Job, Options};
@@ -74,7 +74,7 @@ impl Holding {
         common: &Common,
         name: &[u8],
         proposal: Option<&[u8]>,
-        sealed_for: &SealedFor,
+        visibility: &Visibility,
     ) -> Result<ExitCode, Failure> {
         Job::check(&self.command)?;
         let code = runtime()?.block_on(async {
@@ -85,7 +85,7 @@ impl Holding {
                 // The token file has receipts, and JavaScript would round the numbers of an inherited session.
                 common.connect_with_receipts()?
             };
-            let client = sealed_for.apply(client).for_waiter();
+            let client = visibility.apply(client).for_waiter();
             closing(&client, run.hold(&client)).await
         })?;
         if code != 0 {

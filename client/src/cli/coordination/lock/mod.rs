@@ -9,7 +9,7 @@ use conclave_consensus::execution::kv::call::{Entry, Revision};
 use serde_json::{Map, Value, json};
 use std::ffi::{OsStr, OsString};
 
-use crate::cli::common::sealed_for::SealedFor;
+use crate::cli::common::visibility::Visibility;
 use crate::cli::common::{Common, closing, print_aside, sealed_values, while_read};
 use crate::cli::output::{Failure, Format, Table, json_line, note};
 use holding::Holding;
@@ -37,14 +37,14 @@ pub(crate) struct Elect {
     #[arg(short, long, conflicts_with_all = ["proposal", "ttl", "no_wait", "command"])]
     listen: bool,
     #[command(flatten)]
-    sealed_for: SealedFor,
+    visibility: Visibility,
     #[command(flatten)]
     holding: Holding,
 }
 
 impl LockCommand {
     pub(crate) fn run(self, common: &Common) -> Result<ExitCode, Failure> {
-        self.holding.run(common, name_of(&self.name)?, None, &SealedFor::default())
+        self.holding.run(common, name_of(&self.name)?, None, &Visibility::default())
     }
 }
 
@@ -53,7 +53,7 @@ impl Elect {
         let name = name_of(&self.name)?;
         match &self.proposal {
             Some(proposal) => {
-                self.holding.run(common, name, Some(proposal.as_encoded_bytes()), &self.sealed_for)
+                self.holding.run(common, name, Some(proposal.as_encoded_bytes()), &self.visibility)
             }
             None => common.serve(listen(common, name)),
         }

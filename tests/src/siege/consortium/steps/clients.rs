@@ -18,7 +18,7 @@ pub(super) fn revoke(world: &mut World, index: usize) {
     organization.owner("sealed key --out successor");
     organization.timeline.outage(name, || {
         organization.owner("clients remove $(cat gateway/public)");
-        workstation.attempt("conclave --home gateway put $ORG/revoked never").exits(4);
+        workstation.attempt("conclave --home gateway put $ORG/revoked never --public").exits(4);
         world.members[index].kill_gateway();
         workstation.run("mv gateway $(mktemp -dp . --suffix=.revoked); mv successor gateway");
         world.members[index].start_gateway();

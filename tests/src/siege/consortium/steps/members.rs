@@ -52,12 +52,14 @@ pub(super) fn expel(world: &mut World, proposer: usize) {
     leaver.owner(&format!("sealed create {shared} --for {name} exchange/{name}.recipient"));
     leaver.long_command("client", "lease grant 30").succeeds();
     heir.command(&format!("put {shared}1 {SEALED_MARKER}")).succeeds();
+    heir.command(&format!("put {}1 {SEALED_MARKER}", shared.trim_end_matches('/'))).exits(3);
     world.pass(proposer, &format!("remove-replica {}", world.members[NEWCOMER].id));
     let status = world.members[NEWCOMER].node.wait_for_exit();
     assert!(status.success(), "a removed replica ended with {status}");
     let expelled = world.members.remove(NEWCOMER).organization;
     world.pass(proposer, &format!("remove-organization {}", expelled.name));
     expelled.long_command("client", "put $ORG/opens never").exits(4);
+    heir.command(&format!("put {shared}2 {SEALED_MARKER}")).exits(3).says(&["was expelled"]);
     heir.owner(&format!("sealed create {shared} --take-over"));
     heir.owner("sealed key --out client");
     heir.command(&format!("put {shared}2 {SEALED_MARKER} --sealed-for $ORG")).succeeds();

@@ -1,0 +1,39 @@
+//! A home with an encryption key writes secrets, so it sends a plain value only where it has said that values are public.
+
+use conclave_consensus::clients::sealing::Outgoing;
+
+use crate::client::Client;
+use crate::error::ClientError;
+
+impl Client {
+    /// The same client, which sends plain values under this prefix although its home has an encryption key, as it does under the
+    /// `public_prefixes` of its `client.toml`. **Every organization can read them.** A seal within the prefix still applies.
+    #[must_use]
+    pub fn with_public_prefix(mut self, prefix: impl Into<Vec<u8>>) -> Self {
+        self.public_prefixes =
+            self.public_prefixes.iter().cloned().chain([prefix.into()]).collect();
+        self
+    }
+
+    /// Whether the client withholds plain values outside its public prefixes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_encryption_key(&self) -> bool {
+        self.seal_state().has_key()
+    }
+
+    /// Fails if this value is plain, and the home has a key but no public prefix for it.
+    pub(super) fn check_public(&self, value: Outgoing<'_>) -> Result<(), ClientError> {
+        let state = self.seal_state();
+        let check = || {
+            let of_home = state.public_prefixes.read();
+            let added = self.public_prefixes.iter().map(Vec::as_slice);
+            value.check_public(of_home.iter().map(String::as_bytes).chain(added))
+        };
+        if !state.has_key() || check().is_ok() {
+            return Ok(());
+        }
+        state.reload_public_prefixes();
+        Ok(check()?)
+    }
+}
