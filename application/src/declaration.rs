@@ -3,6 +3,7 @@
 //! A field is secret if every sample that has it shows an [`Envelope`](crate::Envelope) there. Clients send no plain value in it.
 
 use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor};
+use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -19,7 +20,7 @@ pub struct Place {
     objects: Vec<Vec<String>>,
     fields: BTreeMap<String, Place>,
     items: Vec<Place>,
-    has_scalar: bool,
+    scalars: Vec<Value>,
     has_envelope: bool,
     /// The path of the first secret field at or below this place.
     secret: Option<String>,
@@ -28,7 +29,7 @@ pub struct Place {
 /// A sample. Unlike `serde_json::Value`, it keeps the order of fields, by which an array can stand for a struct.
 enum Sample {
     Null,
-    Scalar,
+    Scalar(Value),
     Array(Vec<Sample>),
     Object(Vec<(String, Sample)>),
 }
@@ -46,7 +47,10 @@ impl Place {
     /// Whether only an envelope or null may stand here.
     #[must_use]
     pub fn is_secret(&self) -> bool {
-        self.has_envelope && !self.has_scalar && self.objects.is_empty() && self.items.is_empty()
+        self.has_envelope
+            && self.scalars.is_empty()
+            && self.objects.is_empty()
+            && self.items.is_empty()
     }
 
     /// The path of the first secret field at or below this place, such as `bids.*.rate`. A `*` stands for any item of a list or key
@@ -56,10 +60,10 @@ impl Place {
         self.secret.as_deref()
     }
 
-    /// Whether a sample has a string, a number or a Boolean here.
+    /// The distinct strings, numbers and Booleans that samples have here.
     #[must_use]
-    pub fn has_scalar(&self) -> bool {
-        self.has_scalar
+    pub fn scalars(&self) -> &[Value] {
+        &self.scalars
     }
 
     /// Whether a sample has an envelope here.
@@ -111,7 +115,9 @@ impl Place {
         self.all().into_iter().filter(|it| it.is_secret()).filter_map(Self::secret).collect()
     }
 
-    fn map_key(&self) -> Option<&str> {
+    /// The key that the samples have here, if they may show a map.
+    #[must_use]
+    pub fn map_key(&self) -> Option<&str> {
         let mut sole = self.objects.iter().filter(|names| names.len() == 1).map(|names| &*names[0]);
         sole.find(|name| MAP_KEYS.contains(name))
     }
@@ -119,7 +125,8 @@ impl Place {
     fn add(&mut self, sample: Sample) {
         match sample {
             Sample::Null => {}
-            Sample::Scalar => self.has_scalar = true,
+            Sample::Scalar(value) if self.scalars.contains(&value) => {}
+            Sample::Scalar(value) => self.scalars.push(value),
             Sample::Array(items) => {
                 self.items.resize_with(self.items.len().max(items.len()), Self::default);
                 self.items.iter_mut().zip(items).for_each(|(place, item)| place.add(item));
@@ -181,24 +188,24 @@ impl<'de> Visitor<'de> for Sample {
         Ok(Self::Null)
     }
 
-    fn visit_bool<E: Error>(self, _: bool) -> Result<Self, E> {
-        Ok(Self::Scalar)
+    fn visit_bool<E: Error>(self, value: bool) -> Result<Self, E> {
+        Ok(Self::Scalar(value.into()))
     }
 
-    fn visit_i64<E: Error>(self, _: i64) -> Result<Self, E> {
-        Ok(Self::Scalar)
+    fn visit_i64<E: Error>(self, value: i64) -> Result<Self, E> {
+        Ok(Self::Scalar(value.into()))
     }
 
-    fn visit_u64<E: Error>(self, _: u64) -> Result<Self, E> {
-        Ok(Self::Scalar)
+    fn visit_u64<E: Error>(self, value: u64) -> Result<Self, E> {
+        Ok(Self::Scalar(value.into()))
     }
 
-    fn visit_f64<E: Error>(self, _: f64) -> Result<Self, E> {
-        Ok(Self::Scalar)
+    fn visit_f64<E: Error>(self, value: f64) -> Result<Self, E> {
+        Ok(Self::Scalar(value.into()))
     }
 
-    fn visit_str<E: Error>(self, _: &str) -> Result<Self, E> {
-        Ok(Self::Scalar)
+    fn visit_str<E: Error>(self, value: &str) -> Result<Self, E> {
+        Ok(Self::Scalar(value.into()))
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Self, A::Error> {

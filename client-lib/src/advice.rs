@@ -41,7 +41,7 @@ impl Client {
         let (input, called) = (input_of(kind), Instant::now());
         let json = self.wrap_fields(json, called).await.ok()?;
         match self.admit(application, input, &json, called).await {
-            Ok(_) => {}
+            Ok(()) => {}
             Err(ApplicationError::Refused(it)) if it.reply == Failure::Malformed => {
                 return it.withheld().map(str::to_owned);
             }
@@ -113,25 +113,5 @@ impl Client {
             }
         }
         Advice::None
-    }
-
-    /// As [`Self::advice`], within one timeout, and with an error if too few replicas reply. Also says whether a quorum has agreed.
-    /// `None` if the replicas disagree, or are too old for reads that are not ordered.
-    pub(crate) async fn try_advice(
-        &self,
-        inquiry: &Inquiry,
-        consistency: Consistency,
-        called: Instant,
-    ) -> Result<Option<(Advice, bool)>, ClientError> {
-        let read = async |consistency| {
-            let state = self.read_unordered(inquiry.encode(), consistency, called).await?;
-            Ok::<_, ClientError>(state.map(|it| Advice::decode(&it.answer)))
-        };
-        if consistency != Consistency::Stale
-            && let Some(advice) = read(consistency).await?
-        {
-            return Ok(Some((advice, true)));
-        }
-        Ok(read(Consistency::Stale).await?.map(|advice| (advice, false)))
     }
 }

@@ -52,14 +52,8 @@ pub struct Replied<T> {
     index: Option<u32>,
     is_repeated: bool,
     proof: Option<Box<(Proof, Vec<EpochLink>)>>,
-    remark: Option<Box<Remark>>,
-}
-
-/// The client's own words on the secret fields of an input.
-#[derive(Debug)]
-enum Remark {
-    Withheld(String),
-    Warning(String),
+    /// The reason why the client has not sent the input.
+    withheld: Option<Box<str>>,
 }
 
 /// The reason why a call or a query has no reply.
@@ -157,15 +151,8 @@ impl Client {
         called: Instant,
     ) -> Result<Replied<String>, ApplicationError> {
         let Request { kind, application, json } = request.without_key().unwrap_or(request);
-        let warning = self.admit(application, input_of(kind), json, called).await?;
-        let remark = warning.map(|it| Box::new(Remark::Warning(it)));
-        match self.send(request, called).await {
-            Ok(replied) => Ok(Replied { remark, ..replied }),
-            Err(ApplicationError::Refused(it)) => {
-                Err(ApplicationError::Refused(Replied { remark, ..it }))
-            }
-            Err(error) => Err(error),
-        }
+        self.admit(application, input_of(kind), json, called).await?;
+        self.send(request, called).await
     }
 
     pub(crate) async fn send(
@@ -231,24 +218,18 @@ impl<T> Replied<T> {
     /// height, position or receipt.
     #[must_use]
     pub fn withheld(&self) -> Option<&str> {
-        if let Remark::Withheld(words) = self.remark.as_deref()? { Some(words) } else { None }
-    }
-
-    /// A warning that a plain value was sent in a field that resembles a [secret one](crate::secret_fields).
-    #[must_use]
-    pub fn warning(&self) -> Option<&str> {
-        if let Remark::Warning(words) = self.remark.as_deref()? { Some(words) } else { None }
+        self.withheld.as_deref()
     }
 
     fn with<U>(self, reply: U) -> Replied<U> {
-        let Self { height, index, is_repeated, proof, remark, .. } = self;
-        Replied { reply, height, index, is_repeated, proof, remark }
+        let Self { height, index, is_repeated, proof, withheld, .. } = self;
+        Replied { reply, height, index, is_repeated, proof, withheld }
     }
 }
 
 impl Replied<()> {
     fn at(height: Sequence) -> Self {
-        Self { reply: (), height, index: None, is_repeated: false, proof: None, remark: None }
+        Self { reply: (), height, index: None, is_repeated: false, proof: None, withheld: None }
     }
 
     fn answered(self, result: &[u8]) -> Result<Replied<String>, ApplicationError> {
@@ -306,8 +287,9 @@ impl ApplicationError {
 
     /// The refusal of an input that the client has not sent.
     pub(crate) fn withheld(failure: Failure, words: String) -> Self {
-        let remark = Some(Box::new(Remark::Withheld(words)));
-        Self::Refused(Replied { remark, ..Replied::at(Sequence(0)) }.with(failure))
+        Self::Refused(
+            Replied { withheld: Some(words.into()), ..Replied::at(Sequence(0)) }.with(failure),
+        )
     }
 
     /// The error for a result in the store's encoding. Before the switch a call is a malformed transaction.

@@ -34,7 +34,7 @@ pub(crate) enum Inquired {
 impl Client {
     /// Runs a call or a query on the current rows without changing anything. With [`Input::Setup`] and an owner's key, it tries a
     /// configuration instead. A refusal is not an error here: the result reports it, with the fuel used and the message of any
-    /// panic. Its remark also says why an input was [withheld](crate::secret_fields), or has the warning of a run that succeeds.
+    /// panic. Its remark also says why an input was [withheld](crate::secret_fields).
     ///
     /// # Errors
     /// Before cluster version 4, when the replicas do not agree, and as [`Self::transact`].
@@ -46,8 +46,8 @@ impl Client {
     ) -> Result<DryRun, ClientError> {
         let called = Instant::now();
         let json = self.wrap_fields(json, called).await?;
-        let warning = match self.admit(application, input, &json, called).await {
-            Ok(warning) => warning,
+        match self.admit(application, input, &json, called).await {
+            Ok(()) => {}
             Err(ApplicationError::Client(error)) => return Err(error),
             Err(ApplicationError::Refused(refused)) => {
                 let mut result = DryRun::from(refused.reply.clone());
@@ -57,7 +57,7 @@ impl Client {
             Err(error @ ApplicationError::NotSwitched) => {
                 return Err(ClientError::Invalid(error.to_string()));
             }
-        };
+        }
         if !self.has_version_4().await {
             // The version is also unknown if the cluster is unreachable. In that case this read fails with the right error.
             self.read_unordered(Inquiry::Forms(String::new()).encode(), Consistency::Stale, called)
@@ -77,7 +77,7 @@ impl Client {
         if let Ok(kv::Answer::Refused(refusal)) = kv::Answer::decode(&state.answer) {
             return Err(ClientError::Refused(refusal));
         }
-        let Advice::DryRun(mut result) = Advice::decode(&state.answer) else {
+        let Advice::DryRun(result) = Advice::decode(&state.answer) else {
             let why = if input == Input::Setup {
                 "this key is not authorized to configure; it takes the key of an owner, whose home you give with --home"
             } else {
@@ -85,9 +85,6 @@ impl Client {
             };
             return Err(ClientError::Invalid(why.to_owned()));
         };
-        if let Some(warning) = warning.filter(|_| result.reply.is_ok()) {
-            result.remark = warning;
-        }
         Ok(result)
     }
 

@@ -2,7 +2,7 @@
 
 use conclave_application::declaration::Place;
 use conclave_application::{Forms, Input};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use super::inspection::Inspection;
 use super::splicing::splice;
@@ -12,6 +12,8 @@ use super::splicing::splice;
 pub struct Declaration {
     calls: Place,
     queries: Place,
+    /// The strings that the samples have as values, among them the names of variants.
+    names: BTreeSet<String>,
 }
 
 impl Declaration {
@@ -22,7 +24,10 @@ impl Declaration {
     }
 
     pub(crate) fn of_samples(calls: &[String], queries: &[String]) -> Self {
-        Self { calls: Place::of(calls), queries: Place::of(queries) }
+        let (calls, queries) = (Place::of(calls), Place::of(queries));
+        let scalars = [&calls, &queries].into_iter().flat_map(Place::all).flat_map(Place::scalars);
+        let names = scalars.filter_map(|it| Some(it.as_str()?.to_owned())).collect();
+        Self { calls, queries, names }
     }
 
     /// Whether any field is secret.
@@ -45,6 +50,23 @@ impl Declaration {
             self.fields(input).into_iter().filter(move |field| !kept.contains(field))
         };
         [Input::Call, Input::Query].into_iter().flat_map(dropped).collect()
+    }
+
+    /// The secret fields of a later declaration that are public in this one.
+    #[must_use]
+    pub fn made_secret_by<'l>(&self, later: &'l Self) -> BTreeSet<&'l str> {
+        let mut found = BTreeSet::new();
+        let mut open = vec![(&self.calls, &later.calls), (&self.queries, &later.queries)];
+        while let Some((now, next)) = open.pop() {
+            found.extend(next.secret().filter(|_| next.is_secret() && !now.is_secret()));
+            open.extend(
+                next.fields().iter().filter_map(|(name, it)| Some((now.fields().get(name)?, it))),
+            );
+            open.extend(
+                (0..next.item_count()).filter_map(|index| now.item(index).zip(next.item(index))),
+            );
+        }
+        found
     }
 
     /// A sample for people, with the text `"secret"` in each secret field, and the paths of those fields. An envelope in its place
@@ -73,12 +95,7 @@ impl Declaration {
         }
     }
 
-    /// The fields that are secret or lead to a secret, by their names. Of two with one name, a secret one is preferred.
-    pub(super) fn by_name(&self) -> BTreeMap<&str, &Place> {
-        let places = [&self.calls, &self.queries].into_iter().flat_map(Place::all);
-        let named = places.filter(|it| it.entry().is_none()).flat_map(Place::fields);
-        let mut fields = Vec::from_iter(named.filter(|(_, it)| it.secret().is_some()));
-        fields.sort_by_key(|(_, it)| it.is_secret());
-        fields.into_iter().map(|(name, it)| (name.as_str(), it)).collect()
+    pub(super) fn names(&self) -> &BTreeSet<String> {
+        &self.names
     }
 }

@@ -1,17 +1,24 @@
 //! Makes one ordinary mistake in a call with a secret, and sees whether the secret would leave the client.
 
-use conclave_application::{Application, Caller, Envelope, Forms, Input, Refused, State};
+use conclave_application::{Application, Caller, Envelope, Forms, Input, Opening, Refused, State};
+use conclave_config::home::samples_file::SamplesFile;
+use conclave_crypto::Digest;
+use futures_util::FutureExt as _;
+use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::declaration::Declaration;
-use super::inspection::{Inspection, Ruling};
+use super::inspection::Inspection;
+use super::memory::Samples;
 use super::splicing::splice;
+use super::trial::{self, Fault, Parser};
 use super::wrap::fields_named;
+use crate::error::ClientError;
 
 const MARKER: u64 = 918_273_645;
 const SEEDS: u64 = 6_000;
@@ -34,7 +41,36 @@ enum Call {
     Ask { id: String, rate: u64, note: Option<String> },
     Accept(Vec<String>),
     Ship { id: String, by: Carrier },
+    Open { id: String, opening: Opening },
+    Annotate { id: String, data: Value, more: BTreeMap<String, Value> },
+    Amend(Amendment),
     Close,
+}
+
+/// Rust cannot make its samples.
+#[derive(Serialize, Deserialize)]
+#[serde(tag = "type", rename_all = "snake_case")]
+enum Amendment {
+    Raise { id: String, step: Envelope },
+    Lower { id: String, step: u64 },
+    Extend { id: String, until: Date, reason: Option<Value> },
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(try_from = "String")]
+struct Date(String);
+
+impl TryFrom<String> for Date {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        let parts = Vec::from_iter(text.split('-').map_while(|it| it.parse::<u16>().ok()));
+        if matches!(parts[..], [1000.., 1..=12, 1..=31]) {
+            Ok(Self(text))
+        } else {
+            Err("not a date")
+        }
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -74,6 +110,10 @@ struct Money {
 impl Application for Auction {
     const NAME: &str = "auction";
     const VERSION: u32 = 1;
+    const SAMPLES: &[&str] = &[
+        r#"{"amend":{"type":"raise","id":"text","step":$envelope}}"#,
+        r#"{"amend":{"type":"lower","id":"text","step":1}}"#,
+    ];
     type Setup = ();
     type Call = Call;
     type Query = String;
@@ -105,6 +145,10 @@ enum Mistake {
     ByPosition,
     InAList,
     SentAsQuery,
+    /// A further field has the secret, too.
+    Added,
+    /// The secret stands in place of a whole part of the call.
+    Bare,
 }
 
 /// Valid calls with the marker as their secret, each with the name to wrap.
@@ -125,6 +169,7 @@ fn calls() -> Vec<(Value, &'static str)> {
         (json!({"tip": {"id": "7", "tip": MARKER}}), "tip.tip"),
         (json!({"gift": {"to": "acme", "amount": MARKER}}), "amount"),
         (json!({"ship": {"id": "7", "by": {"private": MARKER}}}), "private"),
+        (json!({"amend": {"type": "raise", "id": "7", "step": MARKER}}), "step"),
     ]
 }
 
@@ -159,8 +204,8 @@ fn typo(name: &str, random: &mut StdRng) -> String {
     String::from_iter(letters)
 }
 
-/// The text of a call with this mistake, and the name of the field that it has affected.
-fn spoiled(mut call: Value, mistake: Mistake, random: &mut StdRng) -> (String, String) {
+/// The text of a call with this mistake.
+fn spoiled(mut call: Value, mistake: Mistake, random: &mut StdRng) -> String {
     let all = pointers(&call);
     let of_objects = Vec::from_iter(all.iter().filter(|it| call.pointer(it).unwrap().is_object()));
     let (object, other) =
@@ -184,6 +229,16 @@ fn spoiled(mut call: Value, mistake: Mistake, random: &mut StdRng) -> (String, S
             call.pointer_mut(other).unwrap().as_object_mut().unwrap().entry(&name).or_insert(value);
         }
         Mistake::Misplaced => {}
+        Mistake::Added => {
+            _ = fields.insert(
+                "fee".into(),
+                if random.random() { MARKER.into() } else { MARKER.to_string().into() },
+            )
+        }
+        Mistake::Bare => {
+            *call.pointer_mut(object).unwrap() =
+                if random.random() { MARKER.into() } else { MARKER.to_string().into() }
+        }
         Mistake::ByPosition => {
             *call.pointer_mut(object).unwrap() = Value::from_iter(fields.clone().into_values())
         }
@@ -198,30 +253,66 @@ fn spoiled(mut call: Value, mistake: Mistake, random: &mut StdRng) -> (String, S
                 text.match_indices(['{', '}', '[', ']', '"', ':']).map(|(at, _)| at),
             );
             text.remove(*marks.choose(random).unwrap());
-            return (text, name);
+            return text;
         }
     }
-    (call.to_string().replace("-again", ""), name)
+    call.to_string().replace("-again", "")
 }
 
-/// All that the client would send to the replicas for this input.
-fn sent(declaration: &Declaration, input: Input, json: &str) -> String {
-    let is_accepted =
-        |copy: &str| input == Input::Call && serde_json::from_str::<Call>(copy).is_ok();
-    match Inspection::of(declaration, input, json).ruling(json) {
-        Ruling::Broken | Ruling::Exposed(_) => String::new(),
-        Ruling::Ask { copy, .. } if !is_accepted(&copy) => copy,
-        Ruling::Ask { .. } | Ruling::Send => json.to_owned(),
+/// The auction's parser, which keeps all that it is shown.
+struct Replicas {
+    input: Input,
+    seen: Mutex<Vec<String>>,
+}
+
+impl Parser for Replicas {
+    fn objection(&self, json: String) -> impl Future<Output = Result<Option<String>, ClientError>> {
+        let error = if self.input == Input::Call {
+            serde_json::from_str::<Call>(&json).err()
+        } else {
+            serde_json::from_str::<String>(&json).err()
+        };
+        self.seen.lock().push(json);
+        std::future::ready(Ok(error.map(|it| it.to_string())))
     }
+}
+
+fn samples() -> Samples {
+    let (Forms { calls, queries, .. }, shapes, names) =
+        (Forms::of::<Auction>(), BTreeSet::new(), BTreeSet::new());
+    Samples::new(SamplesFile { cluster: Digest::ZERO, version: 1, calls, queries, shapes, names })
+}
+
+/// Screens an input as a client does. Returns the copies that the replicas see, and why the input itself is withheld.
+fn screen(samples: &mut Samples, input: Input, json: &str) -> (Vec<String>, Option<Fault>) {
+    if samples.cover(input, json) {
+        return (Vec::new(), None);
+    }
+    let inspection = Inspection::of(&samples.declaration, input, json);
+    if !inspection.exposed.is_empty() || !inspection.is_json() {
+        return (Vec::new(), Some(Fault::Untried));
+    }
+    let replicas = Replicas { input, seen: Mutex::default() };
+    let tried = trial::run(samples, (input, json), &replicas).now_or_never().unwrap().unwrap();
+    let fault = tried.map(|passed| *samples = Samples::new(samples.file_with(passed))).err();
+    (replicas.seen.into_inner(), fault)
+}
+
+/// Whether the application reads the marker of this input as the value of a public field.
+fn is_public(input: Input, json: &str) -> bool {
+    let read = serde_json::from_str::<Call>(json).map(|it| json!(it).to_string());
+    input == Input::Query && serde_json::from_str::<String>(json).is_ok()
+        || read.is_ok_and(|it| {
+            it.matches(&MARKER.to_string()).count() == json.matches(&MARKER.to_string()).count()
+        })
 }
 
 #[test]
-fn only_the_mistakes_that_the_manual_names_let_a_secret_leave_the_client() {
+fn no_mistake_lets_a_secret_leave_the_client_except_in_a_public_field() {
     use Mistake::{
-        BrokenJson, ByPosition, EncodedTwice, InAList, Misplaced, OtherName, Repeated, SentAsQuery,
-        Typo,
+        Added, Bare, BrokenJson, ByPosition, EncodedTwice, InAList, Misplaced, OtherName, Repeated,
+        SentAsQuery, Typo,
     };
-    let (declaration, calls) = (Declaration::of(&Forms::of::<Auction>()), calls());
     let mistakes = [
         Mistake::None,
         Typo,
@@ -233,83 +324,123 @@ fn only_the_mistakes_that_the_manual_names_let_a_secret_leave_the_client() {
         ByPosition,
         InAList,
         SentAsQuery,
+        Added,
+        Bare,
     ];
-    let mut leaks = BTreeMap::new();
+    // One client makes all calls, so that a shape which it has learned could let a later mistake through.
+    let (mut samples, calls, marker) = (samples(), calls(), MARKER.to_string());
+    for call in valid_calls() {
+        assert_eq!(screen(&mut samples, Input::Call, &call).1, None, "{call}");
+    }
     for seed in 0..SEEDS {
         let random = &mut StdRng::seed_from_u64(seed);
         let ((call, wrap), mistake) =
             (calls.choose(random).unwrap(), *mistakes.choose(random).unwrap());
-        let (text, name) = spoiled(call.clone(), mistake, random);
+        let text = spoiled(call.clone(), mistake, random);
         let Some(text) = (if random.random() { wrapped(&text, wrap) } else { Some(text) }) else {
             continue;
         };
         let input = if mistake == SentAsQuery { Input::Query } else { Input::Call };
-        if sent(&declaration, input, &text).contains(&MARKER.to_string()) {
-            let variant = call.as_object().unwrap().keys().next().unwrap().clone();
-            leaks.entry((mistake, variant, name)).or_insert(text);
-        }
+        let (copies, fault) = screen(&mut samples, input, &text);
+        assert!(copies.iter().all(|it| !it.contains(&marker)), "{mistake:?}: {copies:?}");
+        assert!(fault.is_some() || is_public(input, &text), "{mistake:?} is sent: {text}");
     }
-    leaks
-        .iter()
-        .for_each(|((mistake, ..), text)| println!("{mistake:?} lets the secret out: {text}"));
-    leaks.retain(|(mistake, variant, name), _| {
-        let is_ignored = variant == "gift" && matches!(mistake, Typo | OtherName | Misplaced);
-        // Neither the key of a map nor a part of the secret has a declared name.
-        let is_far = *mistake == OtherName
-            || (*mistake == Misplaced && ["globex", "net"].contains(&name.as_str()));
-        !is_ignored && !is_far
-    });
-    assert!(leaks.is_empty(), "{leaks:#?}");
 }
 
-#[test]
-fn a_valid_call_without_a_plain_secret_is_sent_without_a_question() {
-    let declaration = Declaration::of(&Forms::of::<Auction>());
+/// Calls that have no plain secret, and most of which no sample covers.
+fn valid_calls() -> Vec<String> {
+    let rate = json!([MARKER, {"amount": 5, "currency": "EUR"}]);
     let public = [
         json!({"ask": {"id": "7", "rate": 1}}),
         json!({"accept": ["{\"rate\":1}"]}),
+        json!({"accept": []}),
         json!({"ship": {"id": "7", "by": {"rail": {"line": "10.0.0.1", "rate": null}}}}),
+        json!({"ship": {"id": "7", "by": {"rail": {"line": "192.168.0.1", "rate": rate}}}}),
         json!({"ship": {"id": "7", "by": "collected"}}),
         json!({"tip": {"id": "7", "tip": null}}),
         json!({"gift": {"to": "acme"}}),
         json!({"bid": ["7", ["acme/", "acme", "7", "0".repeat(144)], null]}),
+        json!({"open": {"id": "7", "opening": Envelope::for_test("acme", "7", &1).1}}),
+        json!({"annotate": {"id": "7", "data": {"a": [{"b": -1.5}]}, "more": {"c": {"d": true}, "e": 1}}}),
+        json!({"amend": {"type": "lower", "id": "7", "step": 3}}),
+        json!({"amend": {"type": "extend", "id": "7", "until": "2027-01-31", "reason": {"why": "snow"}}}),
         json!("close"),
     ];
     let with_envelopes =
         calls().into_iter().map(|(call, name)| wrapped(&call.to_string(), name).unwrap());
-    for call in public.iter().map(Value::to_string).chain(with_envelopes) {
-        assert!(serde_json::from_str::<Call>(&call).is_ok(), "{call}");
-        let inspection = Inspection::of(&declaration, Input::Call, &call);
-        assert!(inspection.is_clear(), "{call}: {inspection:?}");
-    }
+    public.iter().map(Value::to_string).chain(with_envelopes).collect()
 }
 
 #[test]
-fn a_field_with_a_secret_name_is_sent_only_where_the_parser_takes_a_plain_value() {
-    let declaration = Declaration::of(&Forms::of::<Auction>());
-    let rate = json!([MARKER, {"amount": 5, "currency": "EUR"}]);
-    for (call, is_sent) in [
-        (json!({"ship": {"id": "7", "by": {"rail": {"line": "10.0.0.1", "rate": rate}}}}), true),
-        (json!({"rate": rate}), false),
-        (json!({"series": {"id": "7", "steps": [], "rate": rate}}), false),
-        (json!({"tender": {"id": "7", "rate": rate, "bank": "acme"}}), false),
-        (json!({"input": json!({"bid": {"id": "7", "rate": rate}}).to_string()}), false),
-    ] {
-        assert_eq!(
-            sent(&declaration, Input::Call, &call.to_string()).contains(&MARKER.to_string()),
-            is_sent,
+fn a_valid_call_is_sent_and_its_shape_needs_no_second_question() {
+    for call in valid_calls() {
+        assert!(serde_json::from_str::<Call>(&call).is_ok(), "{call}");
+        let samples = &mut samples();
+        assert_eq!(screen(samples, Input::Call, &call).1, None, "{call}");
+        assert!(
+            samples
+                .cover(Input::Call, &call.replace("\"7\"", "\"8\"").replace("globex", "initech")),
             "{call}"
         );
     }
 }
 
 #[test]
-fn samples_that_disagree_on_a_field_do_not_account_for_a_plain_value_there() {
-    let samples = [r#"{"rate":{"prefix":"","by":"","about":"","sealed":""}}"#, r#"{"rate":1}"#]
-        .map(str::to_owned);
-    let declaration = Declaration::of_samples(&samples, &[]);
-    let inspection = Inspection::of(&declaration, Input::Call, r#"{"rate":150}"#);
-    assert!(inspection.is_clear() && inspection.has_unknown);
+fn the_samples_cover_a_call_with_all_fields_and_lists_of_any_length() {
+    let lots = json!({"lots": vec![json!({"reserve": 1, "number": 7}); 5_000]});
+    let bid = json!({"bid": {"note": "soon", "id": "7", "rate": 1}});
+    for (call, name) in [(lots, "reserve"), (bid, "rate")] {
+        assert!(samples().cover(Input::Call, &wrapped(&call.to_string(), name).unwrap()));
+    }
+}
+
+#[test]
+fn an_input_is_withheld_for_the_field_that_the_parser_refuses_or_ignores() {
+    let extend = |more: &str| {
+        format!(r#"{{"amend":{{"type":"extend","id":"7","until":"2027-01-31",{more}}}}}"#)
+    };
+    for (call, expected) in [
+        (json!({"open": {"id": "7", "opening": MARKER}}).to_string(), "expected struct Opening"),
+        (json!({"ship": {"id": "7", "by": "colected"}}).to_string(), "unknown variant"),
+        (
+            json!({"amend": {"type": "raise", "id": "7", "step": MARKER}}).to_string(),
+            "expected struct Envelope",
+        ),
+        (json!({"gift": {"to": "acme", "amuont": MARKER}}).to_string(), "Ignored(\"gift.amuont\")"),
+        (extend(r#""step":918273645"#), "Ignored(\"amend.step\")"),
+    ] {
+        let fault = format!("{:?}", screen(&mut samples(), Input::Call, &call).1);
+        assert!(fault.contains(expected), "{call}: {fault}");
+    }
+}
+
+#[test]
+fn nothing_passes_a_parser_that_cannot_be_run() {
+    struct Silent;
+    impl Parser for Silent {
+        fn objection(
+            &self,
+            _: String,
+        ) -> impl Future<Output = Result<Option<String>, ClientError>> {
+            std::future::ready(Ok(None))
+        }
+    }
+    let samples = samples();
+    let tried =
+        trial::run(&samples, (Input::Call, r#"{"offer":{"net":1}}"#), &Silent).now_or_never();
+    assert_eq!(tried.unwrap().unwrap().err(), Some(Fault::Untried));
+}
+
+#[test]
+fn an_upgrade_changes_a_field_only_if_both_versions_have_it_or_it_was_secret() {
+    let of = |sample: &str| {
+        let sample = sample.replace('@', r#"{"prefix":"","by":"","about":"","sealed":""}"#);
+        Declaration::of_samples(&[sample], &[])
+    };
+    let now = of(r#"{"rate":1,"lots":[{"reserve":1}],"fee":@,"tip":@,"bid":@}"#);
+    let next = of(r#"{"rate":@,"lots":[{"reserve":@}],"fee":1,"new":@,"bid":@}"#);
+    assert_eq!(Vec::from_iter(now.made_secret_by(&next)), ["lots.*.reserve", "rate"]);
+    assert_eq!(Vec::from_iter(now.dropped_by(&next)), ["fee", "tip"]);
 }
 
 #[test]
@@ -328,6 +459,6 @@ fn plain_text_in_an_envelope_is_exposed_wherever_that_lies() {
     }
     let deep = "[".repeat(100_000) + &"]".repeat(100_000);
     assert!(
-        Inspection::of(&declaration, Input::Call, &format!(r#"{{"accept":{deep}}}"#)).has_unknown
+        !Inspection::of(&declaration, Input::Call, &format!(r#"{{"accept":{deep}}}"#)).is_json()
     );
 }

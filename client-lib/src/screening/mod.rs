@@ -1,4 +1,7 @@
 //! Screens an input for plain secrets, without the network. `secret_fields` fetches the samples, and acts on the findings.
+//!
+//! An [`Inspection`] finds the plain values in secret fields, and makes the input's [`shape`]. A shape that is not known yet goes
+//! through a [`trial`] by the application's parser.
 
 mod declaration;
 mod inspection;
@@ -6,11 +9,13 @@ mod memory;
 #[cfg(test)]
 mod mistakes_tests;
 mod policy;
+mod shape;
 mod splicing;
+pub(crate) mod trial;
 mod wrap;
 
 pub use declaration::Declaration;
-pub(crate) use inspection::{Finding, Inspection, Ruling, is_plain};
+pub(crate) use inspection::{Exposed, Inspection, is_plain};
 pub(crate) use memory::{SampleMemory, Samples};
 pub(crate) use policy::Policy;
 pub use policy::{Demand, check_unopened};

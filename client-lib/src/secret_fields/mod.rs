@@ -1,7 +1,7 @@
 //! The secret fields of an application's inputs.
 //!
 //! Every input is public, even if the application refuses it. So the client sends no plain value where the application's samples
-//! show an envelope. It then fails as the application would, and [`Replied::withheld`](crate::Replied::withheld) names the field.
+//! show an envelope, and no input of such an application that it could not parse, or of which it would ignore a field. It then fails as the application would, and [`Replied::withheld`](crate::Replied::withheld) names the field.
 //! With a [`Wrap`], the client encrypts such values itself:
 //!
 //! ```no_run

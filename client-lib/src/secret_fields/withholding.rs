@@ -5,22 +5,30 @@ use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::clients::sealing::Withheld;
 use conclave_consensus::clients::sealing::inputs::envelopes_in;
 use conclave_consensus::execution::applications::{Advice, Failure, Inquiry};
-use std::sync::Arc;
 use std::time::Instant;
 
-use super::fetching::Found;
+use super::fetching::{Found, Listed};
 use crate::applications::ApplicationError;
 use crate::client::Client;
 use crate::error::ClientError;
-use crate::screening::{
-    Declaration, Demand, Finding, Inspection, Ruling, Samples, check_unopened, wrap_name,
-};
+use crate::screening::trial::{self, Fault, Parser};
+use crate::screening::{Demand, Exposed, Inspection, Samples, check_unopened, wrap_name};
 use crate::text::printable_start;
 
 /// The most characters of the parser's words in an error.
 const EXPLANATION_CHARACTERS_MAX: usize = 300;
 
 const NOT_JSON: &str = "the input is not JSON, and may hold a secret";
+
+/// The way to send an input that the client cannot vouch for.
+const LAST_RESORT: &str = "--public-input (in a URL, public_input=true) would publish it as it is";
+
+/// An application's parser on the replicas.
+struct RemoteParser<'a> {
+    listed: &'a Listed<'a>,
+    application: &'a str,
+    input: Input,
+}
 
 impl Client {
     /// The same client, which sends inputs as they are, **even with plain values in secret fields**. That gets a receipt for the
@@ -47,14 +55,14 @@ impl Client {
         self
     }
 
-    /// Fails unless this input, which is already wrapped, may be sent. Returns a warning if it only looks as if it had a plain secret.
+    /// Fails unless this input, which is already wrapped, may be sent.
     pub(crate) async fn admit(
         &self,
         application: &str,
         input: Input,
         json: &str,
         called: Instant,
-    ) -> Result<Option<String>, ApplicationError> {
+    ) -> Result<(), ApplicationError> {
         check_unopened(json)?;
         self.check_size(json.as_bytes()).await.map_err(ClientError::Refused)?;
         let has_readers = self.sealed_for().is_some()
@@ -70,56 +78,47 @@ impl Client {
             return if lacks_envelope {
                 Err(ClientError::from(Withheld::Unwrapped).into())
             } else {
-                Ok(None)
+                Ok(())
             };
         }
-        let consistency =
-            if input == Input::Call { Consistency::Linearizable } else { self.consistency() };
-        let remembered = self.sample_memory().get(application);
-        if let Some(samples) = remembered
-            .as_ref()
-            .filter(|it| self.lets_pass(it, (input, json), lacks_envelope, consistency))
-        {
-            if samples.is_old(consistency) {
-                self.refresh_samples(application, samples, consistency);
-            }
-            return Ok(None);
+        if input == Input::Call {
+            self.expect_write();
+        }
+        let announced = self.announced_in_force(called).await;
+        let version = announced.and_then(|it| it.versions.get(application).copied());
+        let samples = self.sample_memory().get(application);
+        if samples.is_some_and(|it| {
+            Some(it.file.version) == version
+                && (!lacks_envelope || self.trusts_samples(&it))
+                && it.cover(input, json)
+        }) {
+            return Ok(());
         }
         Box::pin(async {
-            if input == Input::Call {
-                self.expect_write();
+            let consistency =
+                if input == Input::Call { Consistency::Linearizable } else { self.consistency() };
+            let mut listed = Listed::read(self, consistency, called).await?;
+            // A lagging replica must not hide an application, or an upgrade that is announced.
+            let may_lag = listed.version_of(application).is_none_or(|it| Some(it) < version);
+            if may_lag && consistency == Consistency::Stale && !self.observes() {
+                listed = Listed::read(self, Consistency::Linearizable, called).await?;
             }
-            let found = self.samples_or(remembered, application, consistency, called).await?;
+            let parser = RemoteParser { listed: &listed, application, input };
             if lacks_envelope {
-                return Ok(self.require_public(&found, input, json).map(|()| None)?);
+                return Ok(self.require_public(&parser, json).await?);
             }
-            let (samples, failure) = match found {
-                Found::Running(samples) => (samples, Failure::Malformed),
-                Found::Suspended(Some(samples)) => (samples, Failure::Suspended),
-                Found::Unknown(all)
-                    if !self.may_have_secrets(&all, consistency, called).await? =>
-                {
-                    return Ok(None);
-                }
-                Found::Unknown(_) => return Err(unsent(Failure::Unknown)),
-                Found::Suspended(None) => return Err(unsent(Failure::Suspended)),
-            };
-            if !samples.declaration.has_secrets() {
-                return Ok(None);
-            }
-            let why = match Inspection::of(&samples.declaration, input, json).ruling(json) {
-                Ruling::Send => return Ok(None),
-                _ if failure == Failure::Suspended => return Err(unsent(failure)),
-                Ruling::Broken => NOT_JSON.to_owned(),
-                Ruling::Exposed(finding) => self.exposure(finding),
-                Ruling::Ask { suspect, copy } => {
-                    match self.objection(application, input, copy, consistency, called).await? {
-                        Some(words) => self.suspicion(suspect, &words),
-                        None => return Ok(Some(warning(suspect))),
+            match listed.find(application).await? {
+                Found::Running(samples) => match self.objection(&samples, &parser, json).await? {
+                    Some(why) => {
+                        Err(ApplicationError::withheld(Failure::Malformed, why.to_string()))
                     }
-                }
-            };
-            Err(ApplicationError::withheld(failure, ClientError::withheld(why).to_string()))
+                    None => Ok(()),
+                },
+                Found::Suspended(Some(samples)) if samples.cover(input, json) => Ok(()),
+                Found::Suspended(_) => Err(unsent(Failure::Suspended)),
+                Found::Unknown if listed.may_have_secrets().await? => Err(unsent(Failure::Unknown)),
+                Found::Unknown => Ok(()),
+            }
         })
         .await
     }
@@ -129,69 +128,56 @@ impl Client {
         self.sample_memory().get(application).is_some()
     }
 
-    /// Whether remembered samples suffice to send this input without a wait.
-    fn lets_pass(
-        &self,
-        samples: &Samples,
-        (input, json): (Input, &str),
-        lacks_envelope: bool,
-        consistency: Consistency,
-    ) -> bool {
-        let (declaration, may_lack_fields) =
-            (&samples.declaration, samples.may_lack_fields(consistency));
-        if lacks_envelope {
-            return self.is_declared_public(declaration, json);
-        }
-        if !declaration.has_secrets() && !may_lack_fields {
-            return true;
-        }
-        let inspection = Inspection::of(declaration, input, json);
-        (!declaration.has_secrets() || inspection.is_clear())
-            && !(may_lack_fields && inspection.has_unknown)
-    }
-
-    /// Fetches the samples. If there are remembered ones, they serve when the cluster has not replied in half of the time.
-    async fn samples_or(
-        &self,
-        remembered: Option<Arc<Samples>>,
-        application: &str,
-        consistency: Consistency,
-        called: Instant,
-    ) -> Result<Found, ClientError> {
-        let Some(remembered) = remembered else {
-            return self.fetch_samples(application, consistency, called).await;
-        };
-        let brief = self.clone().with_timeout(self.timeout() / 2);
-        Ok(brief
-            .fetch_samples(application, consistency, called)
-            .await
-            .unwrap_or(Found::Running(remembered)))
-    }
-
-    fn is_declared_public(&self, declaration: &Declaration, json: &str) -> bool {
-        // An application without any secret field may just have failed to declare one.
-        self.policy.demand == Demand::UndeclaredCalls && declaration.has_secrets() && {
-            let inspection = Inspection::of(declaration, Input::Call, json);
-            inspection.is_clear() && !inspection.has_unknown
-        }
+    /// Whether the samples can show that a call with named readers needs no envelope. An application without any secret field may
+    /// just have failed to declare one.
+    fn trusts_samples(&self, samples: &Samples) -> bool {
+        self.policy.demand == Demand::UndeclaredCalls && samples.declaration.has_secrets()
     }
 
     /// Decides on an input that has named readers and no envelope.
-    fn require_public(&self, found: &Found, input: Input, json: &str) -> Result<(), ClientError> {
-        let (Found::Running(samples) | Found::Suspended(Some(samples))) = found else {
+    async fn require_public(
+        &self,
+        parser: &RemoteParser<'_>,
+        json: &str,
+    ) -> Result<(), ClientError> {
+        let (Found::Running(samples) | Found::Suspended(Some(samples))) =
+            parser.listed.find(parser.application).await?
+        else {
             return Err(Withheld::Unwrapped.into());
         };
-        if self.is_declared_public(&samples.declaration, json) {
-            return Ok(());
+        match self.objection(&samples, parser, json).await? {
+            Some(why) => Err(why),
+            None if self.trusts_samples(&samples) => Ok(()),
+            None => Err(Withheld::Unwrapped.into()),
         }
-        Err(match Inspection::of(&samples.declaration, input, json).ruling(json) {
-            Ruling::Broken => ClientError::withheld(NOT_JSON),
-            Ruling::Exposed(finding) => ClientError::withheld(self.exposure(finding)),
-            Ruling::Ask { .. } | Ruling::Send => Withheld::Unwrapped.into(),
-        })
     }
 
-    fn exposure(&self, Finding { path, secret, value }: &Finding<'_, '_>) -> String {
+    /// The reason why this input may hold a plain secret, if there is one.
+    async fn objection(
+        &self,
+        samples: &Samples,
+        parser: &RemoteParser<'_>,
+        json: &str,
+    ) -> Result<Option<ClientError>, ClientError> {
+        if samples.cover(parser.input, json) {
+            return Ok(None);
+        }
+        let inspection = Inspection::of(&samples.declaration, parser.input, json);
+        let why = match inspection.exposed.first() {
+            Some(exposed) => self.exposure(exposed),
+            None if !inspection.is_json() => NOT_JSON.to_owned(),
+            None => match trial::run(samples, (parser.input, json), parser).await? {
+                Ok(passed) => {
+                    self.sample_memory().learn(parser.application, samples.file.version, passed);
+                    return Ok(None);
+                }
+                Err(fault) => self.words_of_fault(&fault, inspection.nearest_secret, json),
+            },
+        };
+        Ok(Some(ClientError::withheld(why)))
+    }
+
+    fn exposure(&self, Exposed { path, secret, value }: &Exposed<'_, '_>) -> String {
         let remedy = (self.policy.remedy)(wrap_name(secret.unwrap_or(path)));
         if value.get().starts_with('{') && value.get().contains("\"sealed\"") {
             format!(
@@ -202,43 +188,37 @@ impl Client {
         }
     }
 
-    fn suspicion(&self, Finding { path, secret, value }: &Finding<'_, '_>, words: &str) -> String {
-        if value.get().starts_with("\"{") || value.get().starts_with("\"[") {
-            return format!(
-                "{path} is JSON inside a string, and may hold a secret; encode it only once"
-            );
-        }
-        // The line and column refer to the copy with the dummies, and would mislead.
-        let words = words.rsplit_once(" at line ").map_or(words, |(words, _)| words);
-        let words = printable_start(words, EXPLANATION_CHARACTERS_MAX);
-        let remedy = (self.policy.remedy)(wrap_name(secret.unwrap_or_default()));
-        format!(
-            "{path} may hold a secret, and the application cannot read the input with a dummy there ({words}); correct it, and {remedy}"
-        )
-    }
-
-    /// The words with which the application's parser refuses this input; `None` if it accepts it.
-    async fn objection(
-        &self,
-        application: &str,
-        input: Input,
-        json: String,
-        consistency: Consistency,
-        called: Instant,
-    ) -> Result<Option<String>, ClientError> {
-        let explain = async |json| {
-            let inquiry = Inquiry::Explain(application.to_owned(), input, json);
-            self.check_size(&inquiry.encode()).await.map_err(ClientError::Refused)?;
-            let advice = self.try_advice(&inquiry, consistency, called).await?;
-            Ok::<_, ClientError>(match advice {
-                Some((Advice::Explanation(words), _)) => Some(words),
-                Some(_) => None,
-                None => Some("the replicas disagree on it".to_owned()),
-            })
+    fn words_of_fault(&self, fault: &Fault, secret: Option<&str>, json: &str) -> String {
+        let cause = match fault {
+            _ if json.trim_start().starts_with("\"{") => {
+                return "the input is JSON inside a string, and may hold a secret; encode it only once".to_owned();
+            }
+            Fault::Untried => {
+                return format!(
+                    "the replicas could not check that the application reads all of the input; {LAST_RESORT}"
+                );
+            }
+            Fault::Ignored(path) => format!("the application would ignore {path}"),
+            Fault::Malformed(words) => {
+                // The line and column refer to the copy, and would mislead.
+                let words = words.rsplit_once(" at line ").map_or(&words[..], |(words, _)| words);
+                let words = printable_start(words, EXPLANATION_CHARACTERS_MAX);
+                format!(
+                    "the application cannot read a copy of the input with dummy values ({words})"
+                )
+            }
         };
-        // Replicas are silent both if the parser accepts and if they cannot run it. An empty input tells the two apart.
-        let (words, control) = tokio::try_join!(explain(json), explain(String::new()))?;
-        Ok(words.or_else(|| control.is_none().then(|| "the replicas cannot ask it".to_owned())))
+        let remedy = secret.filter(|_| !self.wraps()).map(|it| (self.policy.remedy)(wrap_name(it)));
+        let remedy = remedy.map(|it| format!(", and for a secret {it}")).unwrap_or_default();
+        format!("{cause}, and the input may hold a secret; correct it{remedy}; {LAST_RESORT}")
+    }
+}
+
+impl Parser for RemoteParser<'_> {
+    async fn objection(&self, json: String) -> Result<Option<String>, ClientError> {
+        let inquiry = Inquiry::Explain(self.application.to_owned(), self.input, json);
+        let advice = self.listed.advice(&inquiry).await?;
+        Ok(if let Advice::Explanation(words) = advice { Some(words) } else { None })
     }
 }
 
@@ -246,11 +226,4 @@ impl Client {
 fn unsent(failure: Failure) -> ApplicationError {
     let words = format!("{failure}, so nothing was sent");
     ApplicationError::withheld(failure, words)
-}
-
-fn warning(Finding { path, secret, .. }: &Finding<'_, '_>) -> String {
-    let secret = printable_start(secret.unwrap_or_default(), EXPLANATION_CHARACTERS_MAX);
-    format!(
-        "{path} resembles the secret field {secret}, but the application accepts a plain value there, so every organization can read it"
-    )
 }

@@ -17,7 +17,7 @@ use super::common::receipt_file::{ReceiptFile, ReceiptTo};
 use super::common::secret_fields::{SecretFields, remedy};
 use super::common::{Common, closing};
 use super::dry_run;
-use super::output::{Failure, Format, Table, note, print, warn};
+use super::output::{Failure, Format, Table, note, print};
 
 /// Arguments of `call`.
 #[derive(Debug, Args)]
@@ -161,7 +161,6 @@ impl Invoke {
         let replied = closing(&client, async {
             let refused = match result {
                 Ok(replied) => {
-                    replied.warning().inspect(|it| warn(it));
                     if kind == Kind::Call {
                         common.written(replied.height.0);
                     }
@@ -175,7 +174,6 @@ impl Invoke {
                 return Err(Failure::new(ExitCode::Error, RESULT_IS_GONE));
             }
             common.wrote_nothing();
-            refused.warning().inspect(|it| warn(it));
             let mut details = dry_run::refusal_fields(&refused.reply);
             details.extend(refused.withheld().map(|_| ("withheld".to_owned(), true.into())));
             if matches!(refused.reply, Reason::KeyReused(..)) {

@@ -10,7 +10,7 @@ use conclave_consensus::execution::applications::{Failure as Reason, Kind};
 use serde_json::{Map, Value, json};
 
 use super::common::{Common, closing};
-use super::output::{Failure, Format, print, warn};
+use super::output::{Failure, Format, print};
 
 /// Prints a dry run. It exits as the call would.
 pub(super) async fn run(
@@ -21,7 +21,6 @@ pub(super) async fn run(
     common: &Common,
 ) -> Result<ExitCode, Failure> {
     let tried = closing(client, client.dry_run(name, input_of(kind), input)).await?;
-    warning(&tried).inspect(|it| warn(it));
     if tried.reply.as_ref().err().is_none_or(Reason::is_of_application) {
         match common.format(Format::Simple) {
             Format::Json => print((to_json(&tried, Map::new()) + "\n").as_bytes())?,
@@ -49,7 +48,6 @@ pub(super) fn to_json(tried: &DryRun, mut fields: Map<String, Value>) -> String 
     {
         fields.insert(name.into(), number.into());
     }
-    fields.extend(warning(tried).map(|it| ("warning".to_owned(), it.into())));
     let reply = match &tried.reply {
         Ok(reply) => format!(r#""reply":{},"#, one_line_of_json(reply)),
         Err(why) => {
@@ -74,10 +72,6 @@ fn words(failure: &Reason, tried: &DryRun) -> String {
     } else {
         reason_with(failure, Some(&tried.remark))
     }
-}
-
-fn warning(tried: &DryRun) -> Option<&str> {
-    Some(tried.remark.as_str()).filter(|it| tried.reply.is_ok() && !it.is_empty())
 }
 
 /// The fields by which a program tells an application's failures apart: a `code`, and the `reason` of a refusal.

@@ -4,9 +4,9 @@
 
 use crate::error::ConfigError;
 use crate::files::replace_file;
-use conclave_consensus::common::types::Timestamp;
 use conclave_crypto::Digest;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -16,14 +16,16 @@ use std::path::{Path, PathBuf};
 pub struct SamplesFile {
     /// The cluster.
     pub cluster: Digest,
-    /// The machine's time when the read began.
-    pub read_at: Timestamp,
-    /// Whether that was a stale read.
-    pub is_stale: bool,
+    /// The version that was in force when the read began. The samples are its own, or those of a later one.
+    pub version: u32,
     /// The samples of calls.
     pub calls: Vec<String>,
     /// The samples of queries.
     pub queries: Vec<String>,
+    /// The digests of further shapes of inputs that the application's parser has accepted.
+    pub shapes: BTreeSet<Digest>,
+    /// The names of variants and fields that the parser has listed in its errors.
+    pub names: BTreeSet<String>,
 }
 
 impl SamplesFile {

@@ -3,6 +3,7 @@
 mod disclosures;
 mod inputs;
 pub(crate) mod leaks;
+mod mistakes;
 mod readers;
 mod recipients;
 mod recovery;
@@ -50,7 +51,7 @@ pub(crate) fn sh(cluster: &Cluster, script: &str) -> Outcome {
 /// Stops the cluster, and checks that no block or file of a replica has this text.
 fn assert_never_sent(cluster: &mut Cluster, secret: &str) {
     const PLAIN: &str = "marker-that-is-plain";
-    cluster.conclave(0, &["--timeout", "60s", "put", "open/last", PLAIN]).succeeds();
+    cluster.conclave(0, &["--timeout", "60s", "put", "open/last", PLAIN, "--public"]).succeeds();
     cluster.wait_settled(1);
     cluster.stop_all();
     let blocks = cluster.nodes[0].ledger("export", &[]).succeeds().stdout;

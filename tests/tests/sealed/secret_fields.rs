@@ -69,7 +69,8 @@ fn no_path_sends_a_plain_or_mistyped_secret() {
         (in_sample, "bid.rate"),
         (twice, "bid.rate"),
         (plain.replace("rate", "price"), "bid.price"),
-        (plain.replace("bid", "offer"), "offer.rate"),
+        (plain.replace("bid", "offer"), "unknown variant `offer`"),
+        (bid("acme/7", &format!("null,\"fee\":{SECRET}")), "bid.fee"),
     ] {
         for command in ["call", "call --dry-run", "call --idempotency-key k --receipt none"] {
             sh(&format!("client 2 {command} invoices '{input}'")).exits(4).says(&[
@@ -90,7 +91,7 @@ fn no_path_sends_a_plain_or_mistyped_secret() {
         .says(&["encode it only once"]);
     sh(&format!("client 2 query invoices '{plain}'"))
         .exits(4)
-        .says(&["nothing was sent", "bid.rate"]);
+        .says(&["nothing was sent", "unknown variant `bid`"]);
     sh(&format!("client 2 call invoice '{plain}'"))
         .exits(4)
         .says(&["no application of this name", "nothing was sent"]);
@@ -124,9 +125,12 @@ fn no_path_sends_a_plain_or_mistyped_secret() {
         "{listed}"
     );
     let bank = fs::canonicalize("../examples/modules/bank.wasm").expect("the module");
-    sh(&format!("owner 0 propose upgrade invoices 2 --module '{}' --force", bank.display()))
-        .succeeds()
-        .says(&["no longer declares [\"bid.rate\"] secret"]);
+    let upgrade =
+        format!("owner 0 propose upgrade invoices 2 --module '{}' --force", bank.display());
+    sh(&upgrade)
+        .exits(4)
+        .says(&["no longer declares [\"bid.rate\"] secret", "--change-secret-fields"]);
+    sh(&format!("{upgrade} --change-secret-fields")).succeeds();
 
     // A suspended application shows no samples. One of these homes remembers them, and the other does not.
     sh("pass suspend invoices; rm net/client1/samples-invoices.json").succeeds();
@@ -220,41 +224,38 @@ fn a_wrapped_call_is_repeated_only_with_the_same_values_and_one_gateway_serves_a
 }
 
 #[test]
-fn a_call_waits_for_samples_only_if_they_are_old_and_lack_one_of_its_names() {
+fn a_home_relies_on_its_samples_only_while_their_version_is_in_force() {
     let cluster = invoices::start(Setup::raft());
     let file = cluster.client_home(0).join("samples-invoices.json");
     let stored = || fs::read_to_string(&file).expect("the file").parse::<Value>().expect("JSON");
-    // A client that waited for the true samples would withhold this input.
+    // A client that read the true samples would withhold this input.
     let is_sent = || {
         let said = cluster.conclave(0, &["call", "invoices", &bid("acme/7", "1")]).exits(4).stderr;
         !said.contains("nothing was sent")
     };
     assert!(!is_sent());
-    let remember = |sample: &str, read_at: u64| {
+    let remember = |version: u32| {
         let mut changed = stored();
-        (changed["calls"], changed["read_at"]) = (json!([sample]), read_at.into());
-        changed["queries"] = json!([]);
+        (changed["calls"], changed["version"]) = (json!([bid("text", "1")]), version.into());
         fs::write(&file, changed.to_string()).expect("our own file");
     };
-    remember(r#"{"other":1}"#, stored()["read_at"].as_u64().expect("a time"));
+    remember(1);
     assert!(is_sent());
-    remember(r#"{"other":1}"#, 0);
-    assert!(!is_sent());
-    remember(&bid("text", "1"), 0);
-    assert!(is_sent());
-    assert!(stored()["calls"].to_string().contains("sealed"), "the call has refreshed them");
-    // An upgrade has added the bid to an application that had other secrets, a few seconds after this home's last call.
-    let envelope =
-        json!({"other": {"prefix": "", "by": "", "about": "", "sealed": ""}}).to_string();
-    remember(&envelope, stored()["read_at"].as_u64().expect("a time") - 5_000);
-    assert!(!is_sent());
-    // An upgrade has made that other field public, and this home has made only stale reads since.
-    remember(&envelope, 0);
+    // The second of these is what a home has after the cluster was restored from backups.
+    for version in [0, 2] {
+        remember(version);
+        assert!(!is_sent());
+    }
+    remember(0);
     with_client(&cluster, 0, async |client| {
         let stale = client.clone().with_consistency(Consistency::Stale);
         stale.query_json("invoices", r#"{"list":{"status":"accepted"}}"#).await.expect("a page");
     });
-    assert!(!stored()["calls"].to_string().contains("other"));
+    // No sample has that status, so the parser was asked, and the next process need not ask again.
+    assert_eq!(
+        (&stored()["version"], stored()["shapes"].as_array().map(Vec::len)),
+        (&json!(1), Some(1))
+    );
     fs::write(&file, "damaged").expect("our own file");
     assert!(!is_sent());
 }

@@ -125,7 +125,6 @@ fn result_json<T>(result: &Replied<T>, is_refused: bool, text: &str) -> Value {
     json!({
         "is_refused": is_refused,
         "is_withheld": result.withheld().is_some(),
-        "warning": result.warning(),
         "text": if is_refused { printable(text) } else { for_terminal(text.as_bytes()) },
         "height": result.height.0,
         "is_ordered": result.position().is_some(),

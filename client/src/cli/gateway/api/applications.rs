@@ -63,8 +63,6 @@ struct Body {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     withheld: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
-    warning: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     receipt: Option<Box<RawValue>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     receipt_error: Option<String>,
@@ -293,7 +291,6 @@ impl Body {
             position,
             repeated: replied.is_repeated(),
             withheld: replied.withheld().is_some(),
-            warning: replied.warning().map(str::to_owned),
             ..Self::default()
         }
     }

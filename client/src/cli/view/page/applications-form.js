@@ -98,14 +98,13 @@ export function formCard() {
   return { element, show };
 }
 
-function described({ name, is_call }, { is_refused, is_withheld, warning, text, height, is_ordered, receipt }, proves) {
+function described({ name, is_call }, { is_refused, is_withheld, text, height, is_ordered, receipt }, proves) {
   if (is_withheld) return [h("strong", "Withheld, to keep a secret."), h("p.scroll", { tabindex: 0 }, foreign(`${capital(text)}.`))];
   const headline = is_refused ? (is_ordered ? "Refused; the ledger keeps the input." : "Refused, and nothing changed.") : is_call ? "The call took effect." : "The query has a reply.";
   const save = () => download(`${name}-receipt-${height}.json`, receipt);
   return [
     h(".row", h("strong", headline), h("span.end", mark(receipt ? "proven" : proves ? "agreed" : "reported"))),
     h(is_refused ? "p.scroll" : "code.scroll", { tabindex: 0 }, foreign(is_refused ? `${capital(text)}.` : indented(text))),
-    warning && h("p", foreign(`Warning: ${warning}.`)),
     h(".row", h("span.soft", foreign(name), is_ordered ? ", in " : ", as of ", h("a", { href: blockAddress(height) }, `block ${number(height)}`)),
       receipt ? h("button.end.receipt", { type: "button", onclick: save }, icon("down"), "Get the receipt") : h("span.soft.end", "There is no receipt.")),
   ];

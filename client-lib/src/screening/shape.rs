@@ -1,0 +1,75 @@
+//! The shape of an input: a copy that has its names and JSON types, and dummies in place of its values.
+
+use conclave_application::Input;
+use conclave_crypto::digest::{Digest, digest};
+use serde_json::json;
+
+/// A value of the copy.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Shape {
+    /// The JSON of a dummy, of null, or of a name that the application itself has.
+    Leaf(String),
+    Array(Vec<Shape>),
+    Object(Vec<(String, Shape)>),
+}
+
+impl Shape {
+    pub(super) fn leaf(json: &str) -> Self {
+        Self::Leaf(json.to_owned())
+    }
+
+    pub(super) fn digest(&self, input: Input) -> Digest {
+        digest("input-shape", &[&[input as u8], self.json().as_bytes()])
+    }
+
+    pub(super) fn json(&self) -> String {
+        self.json_with(self, self)
+    }
+
+    /// The JSON of this shape, with `new` in place of `part`, which is borrowed from it.
+    pub(super) fn json_with(&self, part: &Self, new: &Self) -> String {
+        let mut json = String::new();
+        self.write(&mut json, part, new);
+        json
+    }
+
+    /// Each object in this shape with its path, the outer ones first.
+    pub(super) fn objects(&self) -> Vec<(Vec<&str>, &Self)> {
+        let (mut found, mut open) = (Vec::new(), vec![(Vec::new(), self)]);
+        while let Some((path, shape)) = open.pop() {
+            let below = |step| [&path[..], &[step]].concat();
+            match shape {
+                Self::Leaf(_) => {}
+                Self::Array(items) => open.extend(items.iter().map(|it| (below("*"), it))),
+                Self::Object(fields) => {
+                    open.extend(fields.iter().map(|(name, it)| (below(name), it)));
+                    found.push((path, shape));
+                }
+            }
+        }
+        found
+    }
+
+    fn write(&self, json: &mut String, part: &Self, new: &Self) {
+        match if std::ptr::eq(self, part) { new } else { self } {
+            Self::Leaf(leaf) => json.push_str(leaf),
+            Self::Array(items) => {
+                json.push('[');
+                for (index, item) in items.iter().enumerate() {
+                    json.extend((index > 0).then_some(','));
+                    item.write(json, part, new);
+                }
+                json.push(']');
+            }
+            Self::Object(fields) => {
+                json.push('{');
+                for (index, (name, field)) in fields.iter().enumerate() {
+                    json.extend((index > 0).then_some(','));
+                    json.extend([&json!(name).to_string(), ":"]);
+                    field.write(json, part, new);
+                }
+                json.push('}');
+            }
+        }
+    }
+}
