@@ -4,7 +4,7 @@ use super::authority::GOVERNANCE;
 use super::members::QUIET;
 use super::{Mistake, Shape, Who, mistake};
 use crate::check::seals::NAME;
-use crate::world::seals::NOT_MISSED;
+use crate::world::seals::{NOT_MISSED, VOTE_NOT_MISSED};
 use conclave_config::Protocol;
 
 const RULES: &[&str] = &[NAME];
@@ -38,6 +38,15 @@ pub(super) const ALL: &[Mistake] = &[
         "a client relies on a list that f+1 replicas announce",
         MISSED,
         DISTURBED,
+    ),
+    mistake(
+        "versions-of-f-plus-one",
+        "a client relies on the applications' versions that f+1 replicas announce",
+        &[VOTE_NOT_MISSED],
+        &[
+            Shape { application: Some("probe"), ..DISTURBED[0] },
+            Shape { application: Some("probe"), ..DISTURBED[1] },
+        ],
     ),
     mistake(
         "seal-succeeds-before-quorum",

@@ -96,7 +96,7 @@ impl<E: Simulated> Node<E> {
         }
     }
 
-    /// Announces the seals to a client that has just connected. A traitor announces the list before the present one.
+    /// Announces the seals to a client that has just connected. A traitor announces the list before the present one, and no application.
     pub(crate) fn follow_seals(&mut self, fabric: &mut Fabric, client: u16) {
         self.announce_seals(fabric);
         let process = self.process.as_ref();
@@ -108,6 +108,9 @@ impl<E: Simulated> Node<E> {
         let mut announcement = SealAnnouncement::decode(&frame).expect("the product's own frame");
         if let (Some(_), [.., earlier, _]) = (&self.traitor, &fabric.chronicle.seal_lists[..]) {
             (announcement.changed, announcement.seals) = (earlier.changed, earlier.digest());
+        }
+        if self.traitor.is_some() {
+            announcement.in_force = Some(Arc::default());
         }
         fabric.send_answer(self.id, client, &Arc::new(announcement.encode(true)));
     }

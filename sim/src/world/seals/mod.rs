@@ -3,6 +3,9 @@
 //! The first client's connections serve as the owner's too. [`crate::check::seals`] judges the blocks, and `homes` the keyrings.
 
 mod homes;
+mod votes;
+
+pub(crate) use votes::VOTE_NOT_MISSED;
 
 use super::World;
 use crate::check::seals::{self, NAME};
@@ -44,6 +47,8 @@ pub(super) struct Sealing {
     is_waiting: bool,
     /// For each list after the empty one, when a quorum had announced it to the owner. Microseconds.
     succeeded: Vec<u64>,
+    /// When a quorum had announced each change of the versions and expulsions, in microseconds, and its order.
+    votes: Vec<(u64, u64)>,
     /// The generations that the homes have been tried with.
     tried: usize,
     has_healed: bool,
@@ -78,6 +83,7 @@ impl<E: Simulated> World<E> {
 
     /// Judges the announcements that a client has now, and lets the owner's change succeed by them.
     pub(super) fn watch_announcements(&mut self, index: usize) {
+        self.watch_votes(index);
         let Some(sealing) = &mut self.sealing else { return };
         let (client, lists, now) =
             (&self.clients[index], &self.fabric.chronicle.seal_lists, self.fabric.now);
@@ -129,6 +135,7 @@ impl<E: Simulated> World<E> {
             since,
             is_waiting: false,
             succeeded,
+            votes: Vec::new(),
             tried: 0,
             has_healed: false,
             random,
