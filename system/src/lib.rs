@@ -13,6 +13,7 @@
 //! | [`shell`]     | wildcards, and commands that a message tells the user to type         |
 //! | [`streams`]   | standard input and output, and the terminal                           |
 //! | [`usage`]     | the CPU time, memory and files that this process uses                 |
+//! | [`users`]     | the ids of users, and the user who has opened a TCP connection        |
 //! | `agent`       | a connection to `ssh-agent`; needs the feature `agent`                |
 //! | `signals`     | interrupts and hangups; needs the feature `tokio`                     |
 //! | `unix_socket` | a listener whose callers the system names; needs the feature `tokio`  |
@@ -48,5 +49,7 @@ pub mod streams;
 pub mod unix_socket;
 #[cfg(any(unix, windows))]
 pub mod usage;
+#[cfg(any(unix, windows))]
+pub mod users;
 #[cfg(windows)]
 mod windows;
