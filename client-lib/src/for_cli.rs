@@ -5,6 +5,7 @@
 
 pub use crate::applications::input_of;
 pub use crate::browse::receipts::BEFORE_VERSION_3;
+pub use crate::client_rights::is_confined;
 pub use crate::idempotent::{check_idempotency_key, retry_unavailable};
 pub use crate::lease::clock::{since_boot, sleep_while};
 pub use crate::own_replicas::{
@@ -15,6 +16,12 @@ pub use crate::screening::check_unopened;
 pub use crate::stored_members::StoredMembers;
 pub use crate::version::version_3_height;
 pub use conclave_consensus::clients::client::client_core::Signing;
+
+/// Whether a client sends values only for the readers that it has named.
+#[must_use]
+pub fn names_readers(client: &crate::client::Client) -> bool {
+    client.sealed_for().is_some()
+}
 
 /// A random value for the benchmark. The generator is generic, and would take a third of the benchmark's time if it were
 /// compiled in the command line, which the everyday build does not optimize.

@@ -84,8 +84,23 @@ impl Client {
     ///
     /// # Errors
     /// [`GovernError::Denied`] or [`GovernError::NotSwitched`] when the cluster said no; otherwise as
-    /// [`Self::transact`].
+    /// [`Self::transact`]. [`ClientError::Invalid`] for two operations that leave more rights than they seem to:
+    ///
+    /// - [`Operation::AddClient`] with a prefix that is narrower than its organization's, since the client could still call every
+    ///   application. [`Self::add_limited_client`] names those that it may call.
+    /// - [`Operation::RemoveClient`] without `with_added`, for an admin that has added clients. If the admin has added none, the
+    ///   operation is sent with `with_added`, so that it cannot add one in the meantime.
     pub async fn govern(&self, operation: &Operation) -> Result<Governed, GovernError> {
+        let instead = Box::pin(self.check_rights(operation)).await?;
+        self.govern_unchecked(instead.as_ref().unwrap_or(operation)).await
+    }
+
+    /// As [`Self::govern`], but a new client may call every application that this one may, whatever its prefix, and the clients
+    /// that a revoked admin has added stay unless `with_added` is set.
+    ///
+    /// # Errors
+    /// As [`Self::govern`], apart from these two cases.
+    pub async fn govern_unchecked(&self, operation: &Operation) -> Result<Governed, GovernError> {
         let called = Instant::now();
         if let Operation::Recover(part) = operation {
             self.check_rows(part, called).await?;
@@ -201,6 +216,7 @@ impl Client {
         self.inquire_as(self.consistency_of_inquiries(), operation).await
     }
 
+    /// As [`Self::inquire`], for an operation that only reads.
     pub(crate) async fn inquire_as(
         &self,
         consistency: Consistency,

@@ -196,6 +196,7 @@ mod call_failure;
 mod callable;
 pub mod calls;
 pub mod client;
+mod client_rights;
 mod clock;
 mod connection;
 mod crowded_out;

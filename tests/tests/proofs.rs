@@ -37,7 +37,8 @@ fn receipt(cluster: &Cluster) -> Value {
 /// Adds the client `shop` of globex, which the genesis lacks.
 fn add_shop(cluster: &Cluster) {
     run(cluster, "shop", "init --genesis GENESIS --organization globex").succeeds();
-    run(cluster, "node1/owner", "clients add JOIN --role writer --prefix shop/").succeeds();
+    run(cluster, "node1/owner", "clients add JOIN --role writer --prefix shop/ --all-calls")
+        .succeeds();
 }
 
 #[test]

@@ -38,17 +38,7 @@ pub(in crate::cli) async fn overview_if_switched(
 
 /// Reads all clients, in the order of their keys. Many clients take several reads, which may see different heights.
 pub(in crate::cli) async fn clients(client: &Client) -> Result<Vec<ClientRow>, Failure> {
-    let mut all: Vec<ClientRow> = Vec::new();
-    loop {
-        let after = all.last().map(|row| row.entry.key);
-        let reply = send(client, &Operation::ListClients { after }).await?.reply;
-        let Reply::Clients { clients, more } = reply else { return Err(unexpected()) };
-        let goes_on = more && clients.last().map(|row| row.entry.key) > after;
-        all.extend(clients);
-        if !goes_on {
-            return Ok(all);
-        }
-    }
+    client.clients_as(Consistency::Linearizable).await.map_err(explain)
 }
 
 /// Reads the applications, with every decision that was final before the call.

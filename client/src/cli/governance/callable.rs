@@ -1,4 +1,4 @@
-//! The options of `clients add` that limit a client to some applications.
+//! The options of `clients add` that say which applications a client may call.
 
 use clap::Args;
 use conclave_application::host::is_valid_name;
@@ -15,34 +15,49 @@ use super::ask;
 use crate::cli::output::{Failure, warn};
 
 const UNLIMITED: &str = "this client may call every application for its whole organization; --calls or --no-calls would limit it";
+const CONFINED: &str = "this client may call no application, because its prefix is narrower than its organization's; to change \
+    that, remove it and add it again with --calls or --all-calls";
+const CANNOT_CONFINE: &str = "this client could call every application for its whole organization, although its prefix is narrower; \
+    accept that with --all-calls, since a limit";
 
 /// The applications of a client; `None` if it may call all.
 pub(super) type Limit = Option<BTreeSet<String>>;
 
 #[derive(Debug, Args)]
 pub(super) struct Callable {
-    /// The only applications that it may call [default: all, or those of a limited admin that adds it]
+    /// The only applications that it may call [default: none if its prefix is narrower than its organization's, and otherwise as --all-calls]
     #[arg(long, value_name = "APPLICATION,…", value_delimiter = ',', value_parser = application)]
     calls: Vec<String>,
     /// It may call no application
     #[arg(long, conflicts_with = "calls")]
     no_calls: bool,
+    /// It may call every application for its whole organization, or those of a limited admin that adds it
+    #[arg(long, conflicts_with_all = ["calls", "no_calls"])]
+    all_calls: bool,
 }
 
 impl Callable {
-    /// The limit that was typed.
-    pub(super) fn limit(&self) -> Limit {
-        (self.no_calls || !self.calls.is_empty()).then(|| self.calls.iter().cloned().collect())
+    /// Whether the options grant some application.
+    pub(super) fn grants_any(&self) -> bool {
+        self.all_calls || !self.calls.is_empty()
     }
 
-    /// Refuses a limit that the cluster would deny. Without a limit, it returns a note on what the new client may call.
+    /// The limit that was typed. A client that `is_confined` to a part of its organization's keys gets only what it is granted.
+    pub(super) fn limit(&self, is_confined: bool) -> Limit {
+        let is_limited =
+            self.no_calls || !self.calls.is_empty() || (is_confined && !self.all_calls);
+        is_limited.then(|| self.calls.iter().cloned().collect())
+    }
+
+    /// Refuses a limit that the cluster would deny. Unless one was typed, it returns a note on what the new client may call.
     pub(super) async fn check(
         &self,
         client: &Client,
         overview: &Overview,
+        is_confined: bool,
     ) -> Result<Option<String>, Failure> {
         let own = limit_of(client, client.key()).await?;
-        let Some(names) = self.limit() else {
+        let Some(names) = self.limit(is_confined) else {
             return Ok(match own {
                 Some(_) => Some(format!(
                     "this client may call {}, like this admin",
@@ -53,6 +68,10 @@ impl Callable {
                 }
             });
         };
+        if self.limit(false).is_none() {
+            ask::require(overview, ClusterVersion::FIFTH, CANNOT_CONFINE)?;
+            return Ok(Some(CONFINED.to_owned()));
+        }
         ask::require(overview, ClusterVersion::FIFTH, "a limit on calls")?;
         if names.len() > CALLABLE_MAX {
             return Err(Failure::invalid(format!(

@@ -3,6 +3,7 @@
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use clap::{Args, Subcommand};
 use conclave_client_lib::client::Client;
+use conclave_client_lib::for_cli::is_confined;
 use conclave_client_lib::text::{insert_bytes, shown};
 use conclave_config::ExitCode;
 use conclave_config::genesis::join_file;
@@ -82,6 +83,9 @@ struct Remove {
     /// Also revokes the clients that this key added, even if it was revoked before
     #[arg(long)]
     with_added: bool,
+    /// Keeps the clients that this admin added. If there are any, one of the two options is required
+    #[arg(long, conflicts_with = "with_added")]
+    keep_added: bool,
     #[command(flatten)]
     receipt: ReceiptTo,
 }
@@ -109,10 +113,15 @@ impl Clients {
                 })
                 .await
             }
-            Action::Remove(Remove { key, with_added, receipt }) => {
+            Action::Remove(Remove { key, with_added, keep_added, receipt }) => {
                 decide(common, &receipt, async |client, _| {
                     let key = resolve(client, &key).await?;
-                    Ok(Decision::of(Operation::RemoveClient { key, with_added }))
+                    let removal = Operation::RemoveClient { key, with_added };
+                    Ok(if keep_added {
+                        Decision::unchecked(removal)
+                    } else {
+                        Decision::of(removal)
+                    })
                 })
                 .await
             }
@@ -123,9 +132,9 @@ impl Clients {
 impl Add {
     async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
         let Self { file, role, prefix, callable, name, receipt } = self;
-        if role == Role::Reader && callable.limit().is_some_and(|it| !it.is_empty()) {
+        if role == Role::Reader && callable.grants_any() {
             return Err(Failure::invalid(
-                "a reader calls no application; give --role writer, or leave out --calls",
+                "a reader calls no application; give --role writer, or leave out --calls and --all-calls",
             ));
         }
         let (join, prefix) = (join_file::load(file)?, prefix.unwrap_or_default().into_bytes());
@@ -135,17 +144,18 @@ impl Add {
         let mut remark = None;
         decide(common, &receipt, async |client, overview| {
             naming.iter().try_for_each(|naming| ask::require_version(overview, naming))?;
+            let is_confined = is_confined(overview, &join.value.organization, role, &prefix);
             if let Some(known) = client.entry_of(key).await? {
                 let limit = limit_of(client, key).await?;
-                let wanted = callable.limit().or(limit_of(client, client.key()).await?);
+                let wanted = callable.limit(is_confined).or(limit_of(client, client.key()).await?);
                 let [limit, wanted] =
                     [limit, wanted].map(|it| it.filter(|_| known.role != Role::Reader));
                 return Err(added_before((&known, &limit), role, &prefix, &wanted));
             }
             prefixes::oddity(&prefix).iter().for_each(|warning| warn(warning));
             if role != Role::Reader {
-                remark = callable.check(client, overview).await?;
-                if let Some(names) = callable.limit() {
+                remark = callable.check(client, overview, is_confined).await?;
+                if let Some(names) = callable.limit(is_confined) {
                     return Ok(Decision::of_limited(LimitedClient::new(
                         join,
                         role,
@@ -154,7 +164,7 @@ impl Add {
                     )));
                 }
             }
-            Ok(Decision::of(Operation::AddClient { join, role, prefix }))
+            Ok(Decision::unchecked(Operation::AddClient { join, role, prefix }))
         })
         .await?;
         remark.iter().for_each(|remark| note(remark));

@@ -29,6 +29,8 @@ pub(super) struct Decision {
 /// An operation of any kind.
 pub(super) enum Request {
     Released(Operation),
+    /// A change of clients, for whose rights the user has made a choice.
+    Unchecked(Operation),
     ProposeExtended(extended::Motion),
     AddLimited(extended::LimitedClient),
 }
@@ -45,6 +47,12 @@ impl Decision {
     /// An operation that says itself what it does.
     pub(super) fn of(operation: Operation) -> Self {
         let (subject, request) = (operation.to_string(), Request::Released(operation));
+        Self { request, subject, runs: DEPLOYMENT, options: String::new() }
+    }
+
+    /// As [`Self::of`], without the library's precautions for the rights of clients.
+    pub(super) fn unchecked(operation: Operation) -> Self {
+        let (subject, request) = (operation.to_string(), Request::Unchecked(operation));
         Self { request, subject, runs: DEPLOYMENT, options: String::new() }
     }
 
@@ -118,6 +126,9 @@ pub(super) async fn decide_if_needed(
         common.writes();
         let governed = match &decision.request {
             Request::Released(operation) => ask::send(&client, operation).await?,
+            Request::Unchecked(operation) => {
+                client.govern_unchecked(operation).await.map_err(ask::explain)?
+            }
             Request::AddLimited(added) => {
                 client.add_limited_client(added.clone()).await.map_err(ask::explain)?
             }

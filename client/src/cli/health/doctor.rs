@@ -10,7 +10,7 @@ use super::findings::{Cluster, Diagnosis, Finding, Severity, examine};
 use super::governance_status::Survey;
 use super::protection::Protection;
 use super::status::json_rows;
-use super::{refusal, sealed, uncompared, went_back};
+use super::{confined, refusal, sealed, uncompared, went_back};
 use crate::cli::common::Common;
 use crate::cli::output::{Failure, Format, print, print_json, printable};
 
@@ -19,7 +19,7 @@ use crate::cli::output::{Failure, Format, print, print_json, printable};
 #[command(after_help = "\
 --home may be a node's. The first sentence says whether the cluster takes writes, and the last whether the home is protected against collusion. \
 Exits 0 when nothing is wrong, 2 when too few replicas reply to decide anything, and 5 for everything else \
-that needs attention. The report has none of the ledger's keys and values; organizations, sealed prefixes, versions and messages \
+that needs attention. The report has none of the ledger's keys and values; organizations, prefixes, versions and messages \
 of the replicas are in it.")]
 pub(crate) struct Doctor {
     /// Writes all findings to a new file, to attach to a support request
@@ -53,6 +53,7 @@ impl Doctor {
         if takes_writes == Some(true) && protection.can_be_served {
             findings.extend(went_back::check(rows, common).await);
             findings.extend(Box::pin(sealed::check(common)).await);
+            findings.extend(Box::pin(confined::check(common)).await);
         }
         findings.sort_by_key(|finding| finding.severity);
 

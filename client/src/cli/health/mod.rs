@@ -1,6 +1,7 @@
 //! The commands that say how a cluster is doing, and what is wrong with it.
 
 mod caps;
+mod confined;
 pub(crate) mod connectivity;
 pub(crate) mod doctor;
 pub(crate) mod findings;

@@ -117,7 +117,7 @@ fn unwanted_reader(
 }
 
 /// The organization of this client or owner.
-async fn organization_of(
+pub(super) async fn organization_of(
     client: &Client,
     overview: &Overview,
 ) -> Result<Option<String>, ClientError> {
