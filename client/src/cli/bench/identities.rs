@@ -131,10 +131,12 @@ impl Identities {
         operations: impl Iterator<Item = Operation>,
         done: &Denial,
     ) -> Result<(), GovernError> {
-        let results = operations.map(async |operation| match self.admin.govern(&operation).await {
-            Err(GovernError::Denied(denial)) if denial == *done => Ok(()),
-            result => result.map(drop),
-        });
+        // The keys are derived from the admin's, so a limit on their calls would protect nothing.
+        let results =
+            operations.map(async |operation| match self.admin.govern_unchecked(&operation).await {
+                Err(GovernError::Denied(denial)) if denial == *done => Ok(()),
+                result => result.map(drop),
+            });
         join_all(results).await.into_iter().collect()
     }
 
