@@ -22,10 +22,9 @@ fn one_of_two_bids_is_disclosed_and_an_unwrapped_one_is_not_sent() {
     let shared = sh(wrap).succeeds().json();
     sh("owner 2 sealed remove initech/acme/ umbrella").succeeds();
     let winning = sh(&format!("{wrap} --sealed-for acme")).succeeds().json();
-    let losing = sh("client 3 sealed wrap umbrella/acme/7/ --about acme/7 918273645")
-        .succeeds()
-        .says(&["all recipients of \"umbrella/acme/\""])
-        .json();
+    let below = "client 3 sealed wrap umbrella/acme/7/ --about acme/7 918273645";
+    sh(below).exits(3).says(&["all recipients of \"umbrella/acme/\"", "--sealed-for"]);
+    let losing = sh(&format!("{below} --sealed-for acme")).succeeds().json();
     assert_eq!(losing["prefix"], "umbrella/acme/");
     let bid = |command: &str, rate: &Value| {
         sh(&format!(

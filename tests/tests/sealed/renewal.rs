@@ -26,6 +26,21 @@ fn a_published_key_replaces_the_old_one_in_all_seals() {
 }
 
 #[test]
+fn a_new_key_renews_its_owners_seals_and_names_the_partners_that_still_have_to() {
+    let cluster = start(Setup::raft());
+    let sh = |script: &str| sh(&cluster, script);
+    sh("owner 1 sealed create own/; owner 1 sealed recipient --next >next").succeeds().says(&[
+        "\"own/\" is sealed for key 2 of globex",
+        "an owner of acme still has to run `conclave sealed renew`",
+        "[\"deals/\"]",
+    ]);
+    sh("owner 0 sealed add deals/ next").succeeds();
+    let next = sh("owner 1 sealed recipient --next -w json").succeeds().json();
+    assert_eq!(next["renewed"][0]["recipients"][0]["key_number"], 3);
+    assert_eq!(next["waiting"], serde_json::json!({"acme": ["deals/"]}));
+}
+
+#[test]
 fn after_a_restore_neither_sealed_key_nor_a_new_seal_goes_back() {
     let mut cluster = start(Setup::raft());
     let copies = Vec::from_iter((0..3).map(|id| cluster.scratch(&format!("copy{id}"))));

@@ -16,7 +16,7 @@ fn a_recipient_takes_over_from_an_expelled_guest_and_a_recovery_keeps_both_parts
     run("owner 0 sealed create deals/ --take-over").exits(4).says(&["belongs to \"Guest\""]);
     run("pass remove-organization Guest")
         .succeeds()
-        .says(&["[\"deals/\"], which it has sealed", "[\"rates/\"], until"]);
+        .says(&["[\"deals/\"], which it has sealed", "[\"rates/\"], until an owner of \"acme\""]);
     assert!(run("client 0 doctor").exits(5).stdout.contains("Guest was expelled"));
     assert!(
         run("owner 0 sealed renew")

@@ -8,6 +8,7 @@ use conclave_consensus::execution::applications::{Advice, Failure as Reason, Inq
 use conclave_consensus::execution::governance::extended::{self, ListedMotion};
 use conclave_consensus::execution::governance::{Deploy, EventPrefixes, Motion, Overview};
 use conclave_module::Module;
+use std::collections::BTreeMap;
 
 use super::{ask, report};
 use crate::cli::output::{Failure, warn};
@@ -37,7 +38,9 @@ pub(super) async fn of(
 /// Prints the warnings for all open proposals, since `approve` prints them only as it votes.
 pub(super) async fn warn_of_open(client: &Client, overview: &Overview) {
     for proposal in &overview.governance.proposals {
-        for effect in of(client, overview, &proposal.motion).await.unwrap_or_default() {
+        let effects = of(client, overview, &proposal.motion).await;
+        let unknown = |failure| vec![format!("`approve` would fail now: {failure}")];
+        for effect in effects.unwrap_or_else(unknown) {
             warn(&format!("proposal {}: {effect}", report::short(&proposal.id)));
         }
     }
@@ -83,30 +86,26 @@ pub(super) async fn of_module(
     }))
 }
 
+/// Lists the seals that name an organization, each with the owner who has to act before anybody can write there again.
 async fn of_expulsion(client: &Client, name: &str) -> Result<Vec<String>, Failure> {
-    let (mut sealed, mut read) = (Vec::new(), Vec::new());
+    let mut by_sealer = BTreeMap::<_, Vec<_>>::new();
     let seals = client.announced_list().await?;
     for seal in &seals.prefixes {
-        if seal.organization == name {
-            sealed.push(&seal.prefix);
-        } else if client
-            .generation(seal.prefix.as_bytes())
-            .await?
-            .is_some_and(|it| it.recipients().any(|it| it.organization == name))
-        {
-            read.push(&seal.prefix);
+        let generation = client.generation(seal.prefix.as_bytes()).await?;
+        if generation.is_some_and(|it| it.recipients().any(|it| it.organization == name)) {
+            by_sealer.entry(&seal.organization).or_default().push(&seal.prefix);
         }
     }
-    let remedies = [
-        (sealed, "which it has sealed, until an owner runs `conclave sealed create --take-over`"),
-        (read, "until the sealing owners run `conclave sealed renew`"),
-    ];
-    let affected = remedies.iter().filter(|(prefixes, _)| !prefixes.is_empty());
-    Ok(affected
-        .map(|(prefixes, remedy)| {
-            format!("{name:?} can still decrypt what is written under {prefixes:?}, {remedy}")
-        })
-        .collect())
+    let effect = |(sealer, prefixes): (&String, Vec<_>)| {
+        let remedy = if sealer == name {
+            "which it has sealed, until an owner runs `conclave sealed create --take-over`"
+                .to_owned()
+        } else {
+            format!("until an owner of {sealer:?} runs `conclave sealed renew`")
+        };
+        format!("once {name:?} is expelled, nobody can write under {prefixes:?}, {remedy}")
+    };
+    Ok(by_sealer.into_iter().map(effect).collect())
 }
 
 async fn of_second_reservation(

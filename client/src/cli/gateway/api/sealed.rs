@@ -10,6 +10,7 @@ use super::problem::{Cause, Problem};
 use super::{Api, json_in};
 use crate::cli::common::sealed_for::SealedFor;
 use crate::cli::common::secret_fields::SecretFields;
+use crate::cli::governance::sealed::wrap_as_json;
 
 impl Api {
     /// The client for a request. Its parameter `sealed_for` can only narrow the gateway's readers.
@@ -58,8 +59,7 @@ pub(super) async fn wrap(
     about: String,
     body: Bytes,
 ) -> Result<String, Problem> {
-    let wrapped = client.wrap(&prefix, &about, &json_in(&body)?).await?;
-    Ok(serde_json::to_string(&wrapped).expect("plain fields"))
+    Ok(wrap_as_json(&client, &prefix, &about, &json_in(&body)?).await?)
 }
 
 fn remedy(field: &str) -> String {

@@ -2,9 +2,9 @@
 
 use clap::{ArgGroup, Args};
 use conclave_client_lib::client::Client;
-use conclave_client_lib::sealing::{Draft, Recipient, SealChange, Seals};
+use conclave_client_lib::sealing::{Draft, Recipient, SealChange};
 use conclave_config::genesis::join_file;
-use conclave_consensus::execution::governance::{Denial, Overview};
+use conclave_consensus::execution::governance::Denial;
 use serde_json::{Value, json};
 
 use super::continuing::Earlier;
@@ -47,7 +47,7 @@ pub(super) struct Remove {
     organization: String,
 }
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(super) struct Renew {
     /// Shows who would be able to read the prefixes that change, and changes nothing
     #[arg(long)]
@@ -109,62 +109,96 @@ impl Target {
         common: &Common,
     ) -> Result<(), Failure> {
         let draft = client.plan_seal(&self.prefix, change).await.map_err(ask::explain)?;
-        let json = apply(client, &draft, self.dry_run, common).await?;
+        let (json, text) = apply(client, &draft, self.dry_run, common).await?;
         if !self.dry_run {
             common.executed();
         }
-        if common.format(Format::Simple) == Format::Json { print_json(&json) } else { Ok(()) }
+        if common.format(Format::Simple) == Format::Json {
+            print_json(&json)
+        } else {
+            print(text.as_bytes())
+        }
     }
 }
 
+/// The outcome of renewing an owner's seals.
+#[derive(Default)]
+pub(super) struct Renewal {
+    /// The new generations, as JSON and for people.
+    pub(super) json: Vec<Value>,
+    pub(super) text: String,
+    /// The last failure. The earlier ones have been printed.
+    pub(super) failure: Option<Failure>,
+}
+
 impl Renew {
-    /// Renews every seal of the owner's organizations. One that fails does not keep the others from it.
     pub(super) async fn run(self, client: &Client, common: &Common) -> Result<(), Failure> {
+        let Renewal { json, text, failure } = self.renew_all(client, |_| true, common).await?;
+        if common.format(Format::Simple) == Format::Json {
+            print_json(&json.into())?;
+        } else if json.is_empty() && failure.is_none() {
+            print(b"every seal of your organization has the newest keys\n")?;
+        } else {
+            print(text.as_bytes())?;
+        }
+        failure.map_or(Ok(()), Err)
+    }
+
+    /// Renews every seal of the owner's organizations. One that fails does not keep the others from it. A recipient whose replaced
+    /// key stays in a seal is a failure if it `matters`.
+    pub(super) async fn renew_all(
+        &self,
+        client: &Client,
+        matters: impl Fn(&Recipient) -> bool,
+        common: &Common,
+    ) -> Result<Renewal, Failure> {
         let (overview, seals) = (ask::overview(client).await?, client.seals().await?);
         if !overview.governance.owners().contains(&client.key()) {
             return Err(ask::denied(&Denial::NotAuthorized));
         }
         if !self.dry_run {
-            common.if_interrupted("some seals may have been renewed; run the command again");
+            common.if_interrupted(
+                "some seals may have been renewed; run `conclave sealed renew` for the others",
+            );
         }
-        let (mut renewed, mut failure) = (Vec::new(), None::<Failure>);
+        let is_replaced = |it: &Recipient| {
+            matters(it)
+                && (seals.has_replaced(it) || !overview.is_owner_in(it.owner, &it.organization))
+        };
+        let mut renewal = Renewal::default();
         for seal in
             seals.prefixes.iter().filter(|it| overview.is_owner_in(client.key(), &it.organization))
         {
             if let Err(error) =
-                self.renew(client, (&seal.prefix, &seals, &overview), &mut renewed, common).await
+                self.renew(client, &seal.prefix, &is_replaced, &mut renewal, common).await
             {
-                failure.replace(error).inspect(|earlier| warn(&earlier.message));
+                renewal.failure.replace(error).inspect(|earlier| warn(&earlier.message));
             }
         }
-        if common.format(Format::Simple) == Format::Json {
-            print_json(&renewed.into())?;
-        } else if renewed.is_empty() && failure.is_none() {
-            print(b"every seal of your organization has the newest keys\n")?;
-        }
-        failure.map_or(Ok(()), Err)
+        Ok(renewal)
     }
 
     /// Fails if a replaced key, or that of a replaced owner, can still read the prefix afterwards.
     async fn renew(
         &self,
         client: &Client,
-        (prefix, seals, overview): (&str, &Seals, &Overview),
-        renewed: &mut Vec<Value>,
+        prefix: &str,
+        is_replaced: &impl Fn(&Recipient) -> bool,
+        renewal: &mut Renewal,
         common: &Common,
     ) -> Result<(), Failure> {
         let draft = client.plan_seal(prefix, SealChange::Renew).await.map_err(ask::explain)?;
         let present = client.generation(prefix.as_bytes()).await?;
         if present.as_ref().is_some_and(|it| it.recipients().ne(draft.recipients())) {
-            renewed.push(apply(client, &draft, self.dry_run, common).await?);
+            let (json, text) = apply(client, &draft, self.dry_run, common).await?;
+            renewal.json.push(json);
+            renewal.text += &text;
             if !self.dry_run {
-                common.has_done(format!("seals renewed so far: {}", renewed.len()));
+                common.has_done(format!("seals renewed so far: {}", renewal.json.len()));
             }
         }
-        let is_replaced = |it: &&Recipient| {
-            seals.has_replaced(it) || !overview.is_owner_in(it.owner, &it.organization)
-        };
-        let old = Vec::from_iter(draft.recipients().filter(is_replaced).map(named)).join(", ");
+        let old =
+            Vec::from_iter(draft.recipients().filter(|it| is_replaced(it)).map(named)).join(", ");
         if old.is_empty() {
             return Ok(());
         }
@@ -180,14 +214,14 @@ impl Renew {
     }
 }
 
-/// Sends a draft unless this is a dry run. It prints the result for people, and returns it as JSON.
+/// Sends a draft unless this is a dry run. Returns the result as JSON and for people.
 async fn apply(
     client: &Client,
     draft: &Draft,
     is_dry_run: bool,
     common: &Common,
-) -> Result<Value, Failure> {
-    let (json, text) = if is_dry_run {
+) -> Result<(Value, String), Failure> {
+    Ok(if is_dry_run {
         describe(draft)
     } else {
         common.writes();
@@ -198,11 +232,7 @@ async fn apply(
             generation_json(&generation),
             format!("{prefix:?} is sealed for {recipients}\nfingerprint {fingerprint}\n"),
         )
-    };
-    if common.format(Format::Simple) != Format::Json {
-        print(text.as_bytes())?;
-    }
-    Ok(json)
+    })
 }
 
 /// The reason to think that a prefix was mistyped.

@@ -27,8 +27,10 @@ pub(super) struct Earlier {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Past {
-    /// All recipients can read those that you can
+    /// All recipients can read them
     Share,
+    /// All recipients can read those that you can, and nobody the others
+    ShareKnown,
     /// Nobody can read them in the new cluster
     Drop,
 }
@@ -85,10 +87,17 @@ impl Earlier {
             ))
         })?;
         for SavedSeal { generation, cluster, .. } in
-            before_takeovers.iter().filter(|_| self.before_takeover == Some(Past::Share))
+            before_takeovers.iter().filter(|_| self.before_takeover != Some(Past::Drop))
         {
             match keys.unwrap(&generation.value, cluster) {
                 Ok(earlier) => secrets.extend(earlier),
+                Err(_) if self.before_takeover == Some(Past::Share) => {
+                    return Err(Failure::invalid(format!(
+                        "this home has no key for generation {} of {prefix:?}, so its values would stay unreadable for good; give \
+                         that key with --earlier-key, or accept the loss with --before-takeover share-known",
+                        generation.value.number
+                    )));
+                }
                 Err(_) => warn(&format!(
                     "this home has no key for generation {} of {prefix:?}, so its values stay unreadable",
                     generation.value.number

@@ -2,6 +2,8 @@
 
 use clap::Args;
 use conclave_client_lib::client::Client;
+use conclave_client_lib::error::ClientError;
+use conclave_client_lib::for_cli::names_readers;
 use conclave_config::text::Utf8Text;
 use conclave_consensus::clients::sealing::inputs::{OPENED, envelopes_in};
 use serde_json::value::RawValue;
@@ -11,7 +13,7 @@ use tokio::sync::mpsc;
 use crate::cli::common::json_input::read_json;
 use crate::cli::common::sealed_for::SealedFor;
 use crate::cli::common::{print_aside, while_read};
-use crate::cli::output::{Failure, note, print, warn};
+use crate::cli::output::{Failure, note, print};
 
 /// Arguments of `sealed wrap`.
 #[derive(Debug, Args)]
@@ -44,15 +46,26 @@ impl Wrap {
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let json = read_json("value", self.json).await?;
         let client = self.sealed_for.apply(client.clone());
-        let wrapped = client.wrap(&self.prefix, &self.about, &json).await?;
-        if wrapped.prefix != self.prefix {
-            warn(&format!(
-                "{:?} is not a sealed prefix of its own, so all recipients of {:?} can read this envelope; `conclave sealed list` shows them",
-                self.prefix, wrapped.prefix
-            ));
-        }
-        print((serde_json::to_string(&wrapped).expect("plain fields") + "\n").as_bytes())
+        print((wrap_as_json(&client, &self.prefix, &self.about, &json).await? + "\n").as_bytes())
     }
+}
+
+/// Makes an envelope. A mistyped prefix may lie under a wider seal, so unless the readers are named it has to be a seal's own.
+pub(in crate::cli) async fn wrap_as_json(
+    client: &Client,
+    prefix: &str,
+    about: &str,
+    json: &str,
+) -> Result<String, ClientError> {
+    let wrapped = client.wrap(prefix, about, json).await?;
+    if wrapped.prefix != prefix && !names_readers(client) {
+        return Err(ClientError::Invalid(format!(
+            "{prefix:?} is not a sealed prefix of its own, so all recipients of {:?} could read this envelope; give that prefix, or \
+             name the readers with --sealed-for",
+            wrapped.prefix
+        )));
+    }
+    Ok(serde_json::to_string(&wrapped).expect("plain fields"))
 }
 
 impl Open {

@@ -5,13 +5,14 @@ mod continuing;
 mod inputs;
 mod list;
 mod partners;
+mod recipient;
 
 use clap::{Args, Subcommand};
 use conclave_client_lib::client::Client;
 use conclave_client_lib::sealing::HandedOut;
 use conclave_config::client_key::Passphrase;
 use conclave_config::home::ownership::KeepOwner;
-use conclave_config::home::{encryption_keys, recipient_file, seals_file};
+use conclave_config::home::{encryption_keys, seals_file};
 use conclave_config::program::command_line::on_disk;
 use conclave_config::{ExitCode, shell_word};
 use conclave_crypto::Digest;
@@ -22,6 +23,7 @@ use super::ask;
 use crate::cli::common::{Common, closing};
 use crate::cli::output::{Failure, Format, note, print, print_json, warn};
 use change::{Add, Create, Remove, Renew};
+pub(in crate::cli) use inputs::wrap_as_json;
 
 /// Arguments of `sealed`.
 #[derive(Debug, Args)]
@@ -36,7 +38,7 @@ pub(in crate::cli) struct Sealed {
 enum Action {
     /// Prints your organization's recipient file, with which others seal a prefix for it; it holds no secret
     Recipient {
-        /// Makes and publishes a new key first, as you should after revoking a client
+        /// Makes and publishes a new key first, and renews your seals with it, as you should after revoking a client
         #[arg(long)]
         next: bool,
     },
@@ -77,7 +79,7 @@ impl Sealed {
         let client = &common.connect()?;
         let act = async {
             match self.action {
-                Action::Recipient { next } => recipient(client, next, common).await,
+                Action::Recipient { next } => recipient::run(client, next, common).await,
                 Action::Create(create) => create.run(client, common).await,
                 Action::Add(add) => add.run(client, common).await,
                 Action::Remove(remove) => remove.run(client, common).await,
@@ -93,32 +95,6 @@ impl Sealed {
         };
         closing(client, Box::pin(act)).await.map(|()| ExitCode::Ok)
     }
-}
-
-async fn recipient(client: &Client, next: bool, common: &Common) -> Result<(), Failure> {
-    let signed = client.recipient(next).await.map_err(ask::explain)?;
-    let mut step = "`conclave sealed renew`";
-    if next && let Err(error) = client.publish_key(&signed).await {
-        warn(&format!(
-            "send this file to your partners, because the ledger may lack the key: {error}"
-        ));
-        step = "`conclave sealed add` with this file";
-    }
-    let (text, recipient) = (recipient_file::text(&signed, &client.cluster()), &signed.value);
-    if common.format(Format::Simple) == Format::Json {
-        let mut json = list::recipient_json(recipient);
-        json["file"] = text.into();
-        return print_json(&json);
-    }
-    print(text.as_bytes())?;
-    note(&format!("this is {}, signed by the owner {}", list::named(recipient), recipient.owner));
-    if next {
-        note(&format!(
-            "give it to your remaining clients with `conclave sealed key`; the earlier key reads on until the owner of each prefix, \
-             yours too, has run {step}"
-        ));
-    }
-    Ok(())
 }
 
 async fn hand_out(

@@ -13,17 +13,20 @@ pub(super) fn revoke(world: &mut World, index: usize) {
     let organization = world.organization(index);
     let (name, workstation) = (&organization.name, &organization.workstation);
     organization.add_client("successor", "$ORG/");
-    organization.owner("sealed recipient --next >exchange/$ORG.recipient");
-    organization.owner("sealed key --out client");
-    organization.owner("sealed key --out successor");
+    // The organization cannot write under a seal from the new key until that seal's renewal.
     organization.timeline.outage(name, || {
         organization.owner("clients remove $(cat gateway/public)");
         workstation.attempt("conclave --home gateway put $ORG/revoked never --public").exits(4);
         world.members[index].kill_gateway();
+        organization.owner("sealed recipient --next >exchange/$ORG.recipient");
+        organization.owner("sealed key --out client");
+        organization.owner("sealed key --out successor");
+        let partners =
+            world.members[..FOUNDERS.len()].iter().filter(|it| it.organization.name != *name);
+        concurrently(partners, |it| it.organization.owner("sealed renew"));
         workstation.run("mv gateway $(mktemp -dp . --suffix=.revoked); mv successor gateway");
         world.members[index].start_gateway();
     });
-    concurrently(&world.members[..FOUNDERS.len()], |it| it.organization.owner("sealed renew"));
 }
 
 /// Adds or removes a recipient, and checks that it reads the next value, or no longer does.
