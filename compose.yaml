@@ -91,7 +91,12 @@ services:
 
   gateway:
     <<: *server
-    command: [conclave, gateway, "--listen=${CONCLAVE_HOST:-127.0.0.1}:${CONCLAVE_GATEWAY_PORT:-2379}"]
+    command:
+      - conclave
+      - gateway
+      - --listen=${CONCLAVE_HOST:-127.0.0.1}:${CONCLAVE_GATEWAY_PORT:-2379}
+      # The gateway admits root, the image's user, and the user of this machine whose id is given here; `any` admits all.
+      - --allow-user=${CONCLAVE_GATEWAY_USER:-0}
     environment:
       CONCLAVE_HOME: /var/lib/testnet/clients/client1
     healthcheck:

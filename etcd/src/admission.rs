@@ -1,24 +1,21 @@
-//! Keeps out web pages, and the holders of certificates with other names than the allowed ones.
+//! Keeps out web pages, other users of the machine, and the holders of certificates with other names than the allowed ones.
 
+use conclave_system::users::{self, ROOT};
 use http::header::{HOST, ORIGIN, REFERER};
 use http::request::Parts;
 use http::uri::Authority;
 use http::{HeaderValue, Method, Uri, Version};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::LazyLock;
 
 use crate::caller::Caller;
-use crate::gateway::Gateway;
+use crate::gateway::{Gateway, Options};
 use crate::log::is_news;
 use crate::own;
 
-/// The reason why a request must not be served, if there is one. Without allowed names every certificate passes.
+/// The reason why a request must not be served, if there is one.
 pub(crate) fn refusal(gateway: &Gateway, head: &Parts, caller: &Caller) -> Option<String> {
-    let allowed = &gateway.options.allowed_names;
-    if let Caller::Certified { from, names, .. } = caller
-        && !allowed.is_empty()
-        && !names.iter().any(|name| allowed.contains(name))
-    {
-        let sentence = format!("the gateway does not allow a certificate with the names {names:?}");
+    if let Some((from, sentence)) = stranger(&gateway.options, caller) {
         if is_news(&sentence) {
             tracing::warn!(%from, "{sentence}");
         }
@@ -28,6 +25,31 @@ pub(crate) fn refusal(gateway: &Gateway, head: &Parts, caller: &Caller) -> Optio
                     without TLS call it by localhost, a loopback address or the host of --advertise-client-url";
     (may_be_from_a_page(gateway, head, caller) && allowed_page(gateway, head).is_none())
         .then(|| sentence.to_owned())
+}
+
+/// The address of a caller that is not authorized, and the reason. Without allowed names every certificate passes.
+fn stranger(options: &Options, caller: &Caller) -> Option<(SocketAddr, String)> {
+    match caller {
+        Caller::Certified { from, names, .. } => {
+            let allowed = &options.allowed_names;
+            (!allowed.is_empty() && !names.iter().any(|name| allowed.contains(name))).then(|| {
+                (*from, format!("the gateway does not allow a certificate with the names {names:?}"))
+            })
+        }
+        Caller::Loopback { .. } if options.allows_any_user => None,
+        Caller::Loopback { from, uid: Some(uid) } => {
+            static OWN: LazyLock<Option<u32>> = LazyLock::new(users::own);
+            (*uid != ROOT && Some(*uid) != *OWN && !options.allowed_users.contains(uid)).then(|| {
+                (*from, format!("the gateway does not serve user {uid}; its operator can admit it with --allow-user {uid}"))
+            })
+        }
+        Caller::Loopback { from, uid: None } => Some((
+            *from,
+            "the system does not name the user of this connection, so the gateway serves it only with --allow-user any".to_owned(),
+        )),
+        // The socket's permissions have admitted it.
+        Caller::Process { .. } => None,
+    }
 }
 
 /// The origin of the page that asks for events, if it is an allowed one. Behind a proxy of its own origin, only `Referer` names it.
@@ -52,7 +74,7 @@ fn may_be_from_a_page(
     Parts { headers, version, .. }: &Parts,
     caller: &Caller,
 ) -> bool {
-    let may_be_rebound = matches!(caller, Caller::Loopback(_))
+    let may_be_rebound = matches!(caller, Caller::Loopback { .. })
         && *version != Version::HTTP_2
         && headers.get(HOST).is_some_and(|host| !is_own(gateway, host));
     may_be_rebound
@@ -95,10 +117,7 @@ mod tests {
 
     #[test]
     fn an_allowed_page_gets_only_events_and_a_proxy_may_keep_an_advertised_host() {
-        let (caller, events) = (
-            Caller::Loopback("127.0.0.1:1".parse().unwrap()),
-            "/conclave/v1/applications/a/events",
-        );
+        let (caller, events) = (fixture::local(), "/conclave/v1/applications/a/events");
         assert!(passes_at(events, &caller, ("origin", "https://example.com")));
         for other in
             ["https://example.com.example.org", "https://example.com:8443", "http://example.com"]
@@ -111,11 +130,27 @@ mod tests {
     }
 
     #[test]
+    fn a_port_without_tls_serves_its_own_user_root_and_the_allowed_ones() {
+        let served = |options: &Options| {
+            let from = "127.0.0.1:1".parse().unwrap();
+            [Some(ROOT), users::own().or(Some(ROOT)), Some(54_321), Some(54_322), None]
+                .map(|uid| stranger(options, &Caller::Loopback { from, uid }).is_none())
+        };
+        let mut options = Options::default();
+        assert_eq!(served(&options), [true, true, false, false, false]);
+        assert_eq!(stranger(&options, &Caller::Process { uid: 54_321, pid: None }), None);
+        options.allowed_users = vec![54_321];
+        assert_eq!(served(&options), [true, true, true, false, false]);
+        options.allows_any_user = true;
+        assert_eq!(served(&options), [true; 5]);
+    }
+
+    #[test]
     fn a_certificate_needs_an_allowed_name_and_does_not_admit_a_page() {
         let to = "127.0.0.1:1".parse().unwrap();
         let named = |name: &str| Caller::Certified { from: to, to, names: vec![name.to_owned()] };
         for host in ["localhost", "LOCALHOST:1", "127.0.0.2:2379", "[::1]:2379"] {
-            assert!(passes(&Caller::Loopback(to), ("host", host)), "{host}");
+            assert!(passes(&fixture::local(), ("host", host)), "{host}");
         }
         assert!(passes(&named("app"), ("host", "example.com")));
         assert!(!passes(&named("app2"), ("host", "example.com")));

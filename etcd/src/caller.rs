@@ -6,8 +6,8 @@ use std::net::{IpAddr, SocketAddr};
 /// The client of a connection.
 #[derive(Clone, Debug)]
 pub(crate) enum Caller {
-    /// Any user of this machine.
-    Loopback(SocketAddr),
+    /// A process of this machine, with its user if the system names it.
+    Loopback { from: SocketAddr, uid: Option<u32> },
     /// The holder of a certificate with these names.
     Certified { from: SocketAddr, to: SocketAddr, names: Vec<String> },
     /// A process that may open the Unix socket.
@@ -35,7 +35,9 @@ impl std::fmt::Display for CallerId {
 impl Caller {
     pub(crate) fn id(&self) -> CallerId {
         match self {
-            Self::Loopback(from) => CallerId::Address(from.ip()),
+            Self::Loopback { from, uid } => {
+                uid.map_or(CallerId::Address(from.ip()), CallerId::User)
+            }
             Self::Certified { names, .. } => CallerId::Names(names.clone()),
             Self::Process { uid, .. } => CallerId::User(*uid),
         }
@@ -44,7 +46,7 @@ impl Caller {
     /// The caller as the log of writes names it.
     pub(crate) fn to_json(&self) -> Value {
         match self {
-            Self::Loopback(from) => json!({ "address": from }),
+            Self::Loopback { from, uid } => json!({ "address": from, "uid": uid }),
             Self::Certified { from, names, .. } => json!({ "address": from, "names": names }),
             Self::Process { uid, pid } => json!({ "uid": uid, "pid": pid }),
         }

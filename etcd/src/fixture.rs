@@ -2,6 +2,7 @@
 
 use conclave_consensus::clients::client::watch::{Update, WatchId, WatchOptions};
 use conclave_consensus::execution::kv::call::{Call, CallError, LeaseId, Reply, Revision};
+use conclave_system::users::ROOT;
 use futures_util::future::FutureExt as _;
 use std::collections::VecDeque;
 use std::future::{poll_fn, ready};
@@ -37,7 +38,7 @@ pub(crate) fn gateway(script: &Script) -> Arc<Gateway> {
 }
 
 pub(crate) fn local() -> Arc<Caller> {
-    Arc::new(Caller::Loopback(([127, 0, 0, 1], 1).into()))
+    Arc::new(Caller::Loopback { from: ([127, 0, 0, 1], 1).into(), uid: Some(ROOT) })
 }
 
 impl Script {

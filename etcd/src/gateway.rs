@@ -33,6 +33,11 @@ pub struct Options {
     pub other_urls: Vec<String>,
     /// A client's certificate must have one of these names, unless there are none.
     pub allowed_names: Vec<String>,
+    /// The ids of the users that may use a port without TLS, beside the gateway's own and root.
+    pub allowed_users: Vec<u32>,
+    /// Whether every user of the machine may. Where the system [does not name them](crate::Server::check_users_are_named), such a port
+    /// otherwise serves nobody.
+    pub allows_any_user: bool,
     /// The origins of the web pages that may follow events, such as `https://app.example.com`.
     pub allowed_origins: Vec<String>,
     /// Whether each write gets a line on standard error.

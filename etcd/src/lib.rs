@@ -59,7 +59,7 @@ pub use cluster::{Cluster, ClusterError, MayHold, Pending, RenewedLease, TimeToL
 pub use gateway::{Identity, Options};
 pub use log::{WriteOutcome, position_text};
 pub use own::{EventStream, OwnResponse, OwnRoutes, Route};
-pub use revocation::{MalformedRevocations, Revocations};
+pub use revocation::{ForeignRevocations, MalformedRevocations, Revocations};
 pub use server::{ListenError, Server};
 pub use tls::{Tls, TlsError};
 

@@ -1,6 +1,7 @@
 //! The ports and Unix sockets on which the gateway accepts connections.
 
 use conclave_system::unix_socket::{self, Peer, SocketFile};
+use conclave_system::users;
 use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -44,7 +45,8 @@ impl Need {
 
 /// A connection before its handshake.
 pub(crate) enum Accepted {
-    Tcp(TcpStream, SocketAddr, Option<Tls>),
+    Loopback(TcpStream, Caller),
+    Tls(TcpStream, SocketAddr, Tls),
     Unix(unix_socket::Stream),
 }
 
@@ -60,7 +62,7 @@ impl Listener {
         loop {
             let accepted = match self {
                 Self::Tcp(port, tls) => {
-                    port.accept().await.map(|(it, from)| Accepted::Tcp(it, from, tls.clone()))
+                    port.accept().await.map(|(it, from)| Accepted::tcp(it, from, tls.clone()))
                 }
                 Self::Unix(socket) => socket.accept().await.map(Accepted::Unix),
             };
@@ -85,10 +87,19 @@ pub(crate) struct Opened {
 }
 
 impl Accepted {
+    fn tcp(socket: TcpStream, from: SocketAddr, tls: Option<Tls>) -> Self {
+        if let Some(tls) = tls {
+            return Self::Tls(socket, from, tls);
+        }
+        let uid = socket.local_addr().and_then(|to| users::of_connection(from, to)).ok();
+        Self::Loopback(socket, Caller::Loopback { from, uid })
+    }
+
     /// The caller, as far as it is known before a handshake.
     pub(crate) fn caller(&self) -> Option<CallerId> {
         match self {
-            Self::Tcp(_, from, _) => Some(CallerId::Address(from.ip())),
+            Self::Loopback(_, caller) => Some(caller.id()),
+            Self::Tls(_, from, _) => Some(CallerId::Address(from.ip())),
             Self::Unix(socket) => Some(CallerId::User(Peer::of(socket)?.uid)),
         }
     }
@@ -96,11 +107,11 @@ impl Accepted {
     /// Finds out who calls; `None` if the connection has failed.
     pub(crate) async fn open(self) -> Option<Opened> {
         let (connection, caller, admitted): (Box<dyn Connection>, _, _) = match self {
-            Self::Tcp(socket, from, None) => {
+            Self::Loopback(socket, caller) => {
                 socket.set_nodelay(true).ok()?;
-                (Box::new(socket), Caller::Loopback(from), None)
+                (Box::new(socket), caller, None)
             }
-            Self::Tcp(socket, from, Some(tls)) => {
+            Self::Tls(socket, from, tls) => {
                 socket.set_nodelay(true).ok()?;
                 let to = socket.local_addr().ok()?;
                 let (connection, admitted) = tls.accept(socket, from).await?;

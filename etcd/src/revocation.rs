@@ -1,13 +1,13 @@
 //! Certificate revocation lists (RFC 5280 §5).
 //!
-//! As in etcd, the operator vouches for a list by naming its file, so neither its signature nor its age is checked. A list that is
-//! out of date still revokes what it names.
+//! A list counts only if a trusted authority has signed it, since another's would revoke nobody. Its age is not checked: a list
+//! that is out of date still revokes what it names.
 
-use rustls::pki_types::CertificateRevocationListDer;
 use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
 use std::collections::HashSet;
 use x509_cert::Certificate;
-use x509_cert::der::asn1::AnyRef;
+use x509_cert::der::asn1::{AnyRef, BitStringRef};
 use x509_cert::der::{self, Decode as _, Encode as _, Tag, Tagged as _};
 use x509_cert::name::Name;
 
@@ -16,6 +16,25 @@ use x509_cert::name::Name;
 pub struct Revocations {
     /// The issuer and the encoded serial number of each. A name is kept as text, since it has several encodings.
     revoked: HashSet<(String, Vec<u8>)>,
+    lists: Vec<SignedList>,
+}
+
+/// The parts of a list that show who has issued it.
+#[derive(Clone, Debug)]
+struct SignedList {
+    issuer: String,
+    signed: Vec<u8>,
+    signature: Vec<u8>,
+}
+
+/// A list that no trusted authority has issued.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "no trusted authority has signed the revocation list of {issuer:?}, so it would revoke nobody; use the list of your present \
+     authority, or add an intermediate one that has issued it to the trusted authorities"
+)]
+pub struct ForeignRevocations {
+    issuer: String,
 }
 
 /// The reason why a file revokes nothing.
@@ -53,16 +72,46 @@ impl Revocations {
         self.revoked.contains(&(fields.issuer().to_string(), serial))
     }
 
+    /// Checks that each list was issued by one of these authorities.
+    pub(crate) fn check_issuers(
+        &self,
+        authorities: &[CertificateDer<'_>],
+    ) -> Result<(), ForeignRevocations> {
+        let foreign =
+            self.lists.iter().find(|list| !authorities.iter().any(|it| list.is_issued_by(it)));
+        foreign.map_or(Ok(()), |list| Err(ForeignRevocations { issuer: list.issuer.clone() }))
+    }
+
     fn add(&mut self, der: &[u8]) -> Result<(), MalformedRevocations> {
-        self.revoked.extend(revoked_by(der).map_err(|_| MalformedRevocations)?);
+        let (list, serials) = parse(der).map_err(|_| MalformedRevocations)?;
+        self.revoked.extend(serials.into_iter().map(|serial| (list.issuer.clone(), serial)));
+        self.lists.push(list);
         Ok(())
     }
 }
 
-/// Reads the fields by their places, because the library's own type refuses version 1, which `openssl ca` makes by default.
-fn revoked_by(list: &[u8]) -> der::Result<Vec<(String, Vec<u8>)>> {
+impl SignedList {
+    /// The name alone would not do, because a renewed authority often keeps it.
+    fn is_issued_by(&self, authority: &[u8]) -> bool {
+        let Ok(authority) = Certificate::from_der(authority) else { return false };
+        let fields = authority.tbs_certificate();
+        let key = fields.subject_public_key_info().subject_public_key.raw_bytes();
+        let algorithms = rustls::crypto::ring::default_provider().signature_verification_algorithms;
+        fields.subject().to_string() == self.issuer
+            && algorithms
+                .all
+                .iter()
+                .any(|it| it.verify_signature(key, &self.signed, &self.signature).is_ok())
+    }
+}
+
+/// A list with the serial numbers that it revokes. This reads the fields by their places, because the library's own type refuses
+/// version 1, which `openssl ca` makes by default.
+fn parse(list: &[u8]) -> der::Result<(SignedList, Vec<Vec<u8>>)> {
     let malformed = || Tag::Sequence.value_error();
-    let signed = *Vec::<AnyRef<'_>>::from_der(list)?.first().ok_or_else(malformed)?;
+    let [signed, _algorithm, signature] = Vec::<AnyRef<'_>>::from_der(list)?[..] else {
+        return Err(malformed().into());
+    };
     let fields = signed.decode_as::<Vec<AnyRef<'_>>>()?;
     let has_version = fields.first().is_some_and(|it| it.tag() == Tag::Integer);
     let [_algorithm, issuer, this_update, rest @ ..] = &fields[usize::from(has_version)..] else {
@@ -73,10 +122,12 @@ fn revoked_by(list: &[u8]) -> der::Result<Vec<(String, Vec<u8>)>> {
         return Err(malformed().into());
     }
     let issuer = Name::from_der(&issuer.to_der()?)?.to_string();
+    let signature = signature.decode_as::<BitStringRef<'_>>()?.raw_bytes().to_vec();
+    let list = SignedList { issuer, signed: signed.to_der()?, signature };
     let Some(entries) = rest.iter().find(|it| it.tag() == Tag::Sequence) else {
-        return Ok(Vec::new());
+        return Ok((list, Vec::new()));
     };
     let serial = |entry: Vec<AnyRef<'_>>| entry.first().ok_or_else(malformed)?.to_der();
     let entries = entries.decode_as::<Vec<Vec<AnyRef<'_>>>>()?.into_iter();
-    entries.map(|entry| Ok((issuer.clone(), serial(entry)?))).collect()
+    Ok((list, entries.map(serial).collect::<der::Result<_>>()?))
 }

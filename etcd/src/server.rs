@@ -1,5 +1,6 @@
 //! Accepts connections, and serves gRPC and plain HTTP on each.
 
+use conclave_system::users::check_connections_are_named;
 use futures_util::future::{BoxFuture, FutureExt as _, select_all};
 use http::Request;
 use hyper::body::Incoming;
@@ -102,6 +103,17 @@ impl Server {
         let address = listener.local_addr()?;
         self.probes = Some(Listener::Tcp(listener, None));
         Ok(address)
+    }
+
+    /// Checks that the system names the user of each connection that has no TLS.
+    ///
+    /// # Errors
+    /// The reason why it does not.
+    pub fn check_users_are_named(&self) -> io::Result<()> {
+        self.listeners.iter().try_for_each(|listener| match listener {
+            Listener::Tcp(port, None) => check_connections_are_named(port.local_addr()?.ip()),
+            Listener::Tcp(_, Some(_)) | Listener::Unix(_) => Ok(()),
+        })
     }
 
     /// The URL of the first place at which it listens.

@@ -19,7 +19,7 @@ use x509_cert::ext::pkix::SubjectAltName;
 use x509_cert::ext::pkix::name::GeneralName;
 
 use crate::log::is_news;
-use crate::revocation::Revocations;
+use crate::revocation::{ForeignRevocations, Revocations};
 
 /// The longest that a stranger holds a connection.
 const HANDSHAKE_TIME: Duration = Duration::from_secs(10);
@@ -89,14 +89,25 @@ impl Tls {
         })))
     }
 
-    /// The same, which also refuses each client that relies on one of these certificates.
+    /// Checks that the trusted authorities have issued all these lists.
+    ///
+    /// # Errors
+    /// The first list that none of them has signed.
+    pub fn check_revocations(&self, revocations: &Revocations) -> Result<(), ForeignRevocations> {
+        revocations.check_issuers(&self.0.borrow().authorities)
+    }
+
+    /// The same, which also refuses each client that relies on one of these certificates. If [`Self::check_revocations`] fails, it
+    /// is unknown who was to be revoked, so all clients are refused.
     #[must_use]
     pub fn with_revocations(self, revocations: Revocations) -> Self {
+        let checked = self.check_revocations(&revocations);
         self.0.send_modify(|loaded| {
-            // A client need not show an intermediate authority that the gateway has in its file.
-            let valid = loaded.authorities.iter().filter(|it| !revocations.may_contain(it));
-            loaded.clients = verifier(valid);
-            loaded.revocations = Arc::new(revocations);
+            loaded.revoke(Arc::new(revocations));
+            if let Err(error) = checked {
+                tracing::error!("the gateway refuses all certificates: {error}");
+                loaded.clients = None;
+            }
         });
         self
     }
@@ -123,6 +134,15 @@ impl Tls {
         self.0.send_replace(next);
     }
 
+    /// As [`Self::replace`], but the present revocations stay in force.
+    pub fn replace_keeping_revocations(&self, next: &Self) {
+        let mut next = next.0.borrow().clone();
+        self.0.send_modify(|loaded| {
+            next.revoke(Arc::clone(&loaded.revocations));
+            *loaded = next;
+        });
+    }
+
     /// Returns the connection and the client's certificates, or logs why the handshake has failed.
     pub(crate) async fn accept(
         &self,
@@ -147,6 +167,14 @@ impl Tls {
                 None
             }
         }
+    }
+}
+
+impl Loaded {
+    fn revoke(&mut self, revocations: Arc<Revocations>) {
+        // A client need not show an intermediate authority that the gateway has in its file.
+        self.clients = verifier(self.authorities.iter().filter(|it| !revocations.may_contain(it)));
+        self.revocations = revocations;
     }
 }
 

@@ -79,6 +79,7 @@ gateway:
   # The name of a Secret with the `key` of a client, and if it has them its `passphrase`, `own-replicas`, `encryption-key.N` and `seals.json`.
   keySecret: ""
   # The name of a Secret with `tls.crt`, `tls.key`, and the `ca.crt` that signs the callers' certificates.
+  # The gateway admits everybody who has such a certificate, unless `options` has --allowed-name.
   tlsSecret: ""
   # With IPv6, "[::]".
   listenHost: 0.0.0.0

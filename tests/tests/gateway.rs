@@ -176,6 +176,49 @@ fn a_revoked_caller_is_refused_and_loses_its_open_watch() {
     shell.run("cp ca.pem list");
     gateway.logs("not a certificate revocation list");
     assert!(!put("lost"), "the earlier list stays in use");
+
+    // The next authority has the same name, and another key.
+    shell.run(&format!(
+        "openssl req -x509 -newkey ed25519 -nodes -subj /CN=ca -keyout next.pem -out next.pem
+        {} -gencrl -out next; mv next list; cat ca.pem list >both.pem",
+        authority.replace("ca.pem", "next.pem")
+    ));
+    gateway.logs("no trusted authority has signed the revocation list");
+    assert_eq!(["lost", "kept"].map(put), [false, true]);
+    let both = cluster.scratch("both.pem").display().to_string();
+    for (options, file) in [(options.to_vec(), &list), ([&options[..6], &[&both]].concat(), &both)]
+    {
+        let refused = cluster.conclave(0, &[&["gateway", "--stop-on-eof"], &options[..]].concat());
+        refused.exits(3).says(&[file, "would revoke nobody"]);
+    }
+    // An authority loses its trust although its list is still there.
+    shell.run(&format!(
+        "{authority} -gencrl -out next; mv next list; cp ca.pem old.pem; cp next.pem ca.pem"
+    ));
+    let old = curl("kept", "kv/put", r#"{"key":"YQ=="}"#).replace("ca.pem", "old.pem");
+    wait::until("the refusal", || {
+        (shell.attempt(&old).code != 0).then_some(()).ok_or_else(String::new)
+    });
+}
+
+#[test]
+fn a_port_without_tls_serves_another_user_only_if_it_is_allowed() {
+    if !rustix::process::geteuid().is_root() {
+        return conclave_tests::skipped("a caller of another user", "only root can become one");
+    }
+    let cluster = Cluster::start_with(&Setup::raft());
+    let gateway =
+        Gateway::start(&cluster, "gateway", &["--listen=127.0.0.1:0", "--allow-user=54321"]);
+    let url = gateway.process.output().split_whitespace().last().expect("a URL").to_owned();
+    let put_as = |uid: u32| {
+        let curl = format!(r#"curl -qs --noproxy '*' {url}/v3/kv/put -d '{{"key":"YQ=="}}'"#);
+        let script = format!("setpriv --reuid {uid} --regid {uid} --clear-groups {curl}");
+        Shell::new(cluster.scratch(""), "").run(&script).stdout
+    };
+    assert!(put_as(54_322).contains("--allow-user 54322"));
+    cluster.conclave(0, &["get", "a", "--require"]).exits(1);
+    assert_eq!([0, 54_321].map(|uid| put_as(uid).contains("revision")), [true; 2]);
+    gateway.logs(r#""uid":54321"#);
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use conclave_tests::{Setup, http};
 use data_encoding::BASE64;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{assert_never_sent, deals, sh, spawn, start};
 
@@ -103,9 +103,6 @@ fn neither_a_typo_nor_a_doubled_prefix_moves_a_value_out_of_its_seal() {
     // The home remembers the old prefix, and must not refuse by it.
     sh("owner 0 clients remove $(cat desk.key); owner 0 clients add desk/client.join --role writer --prefix other/
         conclave --home desk put other/7 public").succeeds();
-    sh("until grep -qs acme//deals/x gateway.log; do sleep 0.1; done |
-        client 0 gateway --listen 127.0.0.1:0 --stop-on-eof --namespace acme/ 2>gateway.log")
-    .succeeds();
     assert_never_sent(&mut cluster, "the-secret");
     super::sh(&cluster, "client 0 import one.csv --columns k,v --dry-run")
         .succeeds()
@@ -144,4 +141,53 @@ fn a_gateway_that_names_readers_is_not_ready_without_a_key() {
         let answer = sh(&cluster, &format!("curl -s --noproxy '*' {address}/readyz")).stdout;
         answer.contains("needs an encryption key").then_some(()).ok_or(answer)
     });
+}
+
+#[test]
+fn a_gateway_whose_namespace_misses_a_seal_does_not_serve() {
+    let mut cluster = start(Setup::raft());
+    super::sh(&cluster, "owner 0 sealed create acme/deals/").succeeds();
+    let gateway = ["gateway", "--listen", "127.0.0.1:0", "--stop-on-eof", "--namespace"];
+    let mut refused = spawn(&cluster, 2, &[&gateway[..], &["acme/"]].concat());
+    assert_eq!(refused.ends(), Some(3));
+    for more in
+        [&["acme/deals/"][..], &["acme/", "--accept-namespace"], &["acme/", "--sealed-for", "acme"]]
+    {
+        cluster.conclave(0, &[&gateway[..], more].concat()).succeeds();
+    }
+    // A gateway that starts before the cluster ends as soon as it knows.
+    cluster.stop_all();
+    let mut early = spawn(&cluster, 1, &[&gateway[..], &["acme/"]].concat());
+    early.prints("Serving");
+    cluster.start_all();
+    assert_eq!(early.ends(), Some(3));
+}
+
+#[test]
+fn a_gateway_fails_the_read_of_one_key_that_it_cannot_decrypt() {
+    let cluster = start(Setup::raft());
+    cluster.conclave(0, &["put", "deals/1", "one"]).succeeds();
+    let (_gateway, address) = super::gateway(&cluster, 2);
+    let post = |route: &str, body: Value| {
+        http::post(address, &format!("/v3/kv/{route}"), &body.to_string()).expect("a response")
+    };
+    // These are "deals/1", "deals0" and "a".
+    let (key, end, other) = ("ZGVhbHMvMQ==", "ZGVhbHMw", "YQ==");
+    let get = json!({"request_range": {"key": key}});
+    for (route, body, status, words) in [
+        ("range", json!({"key": key}), 400, "sealed prefix"),
+        ("txn", json!({"success": [{"request_txn": {"success": [get]}}]}), 400, "sealed prefix"),
+        ("txn", json!({"success": [{"request_put": {"key": other}}, get]}), 500, "was executed"),
+        ("txn", json!({"failure": [get]}), 200, "succeeded"),
+        ("range", json!({"key": key, "keys_only": true}), 200, key),
+        ("range", json!({"key": key, "range_end": end}), 200, key),
+    ] {
+        let (code, text) = post(route, body);
+        assert!(code == status && text.contains(words), "{route}: {code} {text}");
+    }
+    let past = |query: &str| {
+        http::get(address, &format!("/conclave/v1/keys?{query}")).expect("a response")
+    };
+    assert_eq!(past("key=deals/1").0, 400);
+    assert!(past("prefix=deals/").1.contains(r#""readable":false"#));
 }

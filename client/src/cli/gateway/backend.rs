@@ -1,13 +1,17 @@
 //! The cluster as the gateway needs it, implemented with [`Client`].
 
-use conclave_client_lib::calls::Called;
+use conclave_client_lib::calls::{CallFailure, Called};
 use conclave_client_lib::client::Client;
+use conclave_client_lib::error::ClientError;
 use conclave_client_lib::lease::{self, Lease};
 use conclave_client_lib::watch::{WatchControl, WatchStream};
 use conclave_consensus::clients::client::watch::{Update, WatchId, WatchOptions};
 use conclave_consensus::clients::frames::read_wire::Consistency;
+use conclave_consensus::common::outcome::Refusal;
 use conclave_consensus::execution::kv::HasEntries as _;
-use conclave_consensus::execution::kv::call::{Call, LeaseId, Reply, Revision};
+use conclave_consensus::execution::kv::call::{
+    Call, Entry, LeaseId, Op, OpResult, Reply, Response, Revision,
+};
 use conclave_consensus::execution::sessions::RequestPosition;
 use conclave_crypto::envelope::is_marked;
 use conclave_etcd::{Cluster, ClusterError, MayHold, Pending, RenewedLease, TimeToLive, Watches};
@@ -17,6 +21,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use super::namespace::Namespace;
 use super::refusals::Refusals;
 use crate::cli::output::warn;
 
@@ -28,6 +33,7 @@ pub(super) struct Backend {
     pub calls: Client,
     /// For renewals, barriers and watches. A lock would be lost if its renewal had to wait behind a flood of calls.
     pub control: Client,
+    pub namespace: Arc<Namespace>,
     refusals: Arc<Refusals>,
     fault: Arc<Mutex<Option<String>>>,
 }
@@ -35,8 +41,14 @@ pub(super) struct Backend {
 struct Stream(WatchControl, WatchStream);
 
 impl Backend {
-    pub(super) fn new(calls: Client, control: Client) -> Self {
-        Self { calls, control, refusals: Arc::default(), fault: Arc::default() }
+    pub(super) fn new(calls: Client, control: Client, namespace: Namespace) -> Self {
+        Self {
+            calls,
+            control,
+            namespace: Arc::new(namespace),
+            refusals: Arc::default(),
+            fault: Arc::default(),
+        }
     }
 
     /// Keeps [`Cluster::fault`] up to date. A gateway that is not ready gets no requests, so it has to notice a repair by itself.
@@ -52,14 +64,31 @@ impl Backend {
         }
     }
 
-    /// Fails a read that has envelopes while a key cannot be read. Callers that look at no probe would take them for values.
-    async fn decrypted(&self, mut called: Called) -> Result<Reply, ClusterError> {
+    /// Fails a read that has envelopes while a key of the home cannot be read, and one that asks for a single key and gets an
+    /// envelope. Callers would take them for values.
+    async fn decrypted(&self, call: &Call, mut called: Called) -> Result<Reply, ClusterError> {
         let mut has_envelope = false;
         called.response.for_each_entry(&mut |_, value| has_envelope |= is_marked(value));
         if has_envelope && let Some(why) = self.calls.fault_of_keys().await {
             return Err(ClusterError::Failed(why));
         }
+        self.open_single_keys(call, &mut called.response).await.map_err(CallFailure::Client)?;
         Ok(reply(called))
+    }
+
+    /// Decrypts the envelopes that are left in the results of reads of one key, or fails with the reason why it cannot.
+    async fn open_single_keys(
+        &self,
+        call: &Call,
+        response: &mut Response,
+    ) -> Result<(), ClientError> {
+        let (Call::Op(op), Response::Op(result)) = (call, response) else { return Ok(()) };
+        for entry in single_envelopes(op, result) {
+            if let Some(opening) = Box::pin(self.calls.open(&entry.key, &entry.value)).await? {
+                entry.value = opening.value;
+            }
+        }
+        Ok(())
     }
 
     /// Warns if the ledger went back. If that happens while the gateway runs, both clients refuse all calls from then on.
@@ -94,27 +123,40 @@ impl Cluster for Backend {
 
     fn call_with_position(&self, call: Call) -> Pending<'_, (Reply, Option<RequestPosition>)> {
         Box::pin(async move {
+            if let Some(mistake) =
+                self.namespace.mistake(&self.control).await.map_err(CallFailure::Client)?
+            {
+                return Err(ClusterError::Refused(Refusal::Malformed(mistake).into()));
+            }
             let called = self.calls.call(&call).await;
             let called =
                 called.inspect_err(|it| self.refusals.note_sealed(it)).map_err(ClusterError::from);
             if let Err(error) = &called {
                 Box::pin(self.refusals.explain(&self.calls, &call, error)).await;
             }
-            let called = called?;
+            let mut called = called?;
             let position = called.position();
+            self.open_single_keys(&call, &mut called.response).await.map_err(|error| {
+                // A refusal would tell the caller that nothing was written.
+                ClusterError::Failed(format!(
+                    "the transaction was executed, but its read failed: {error}"
+                ))
+            })?;
             Ok((reply(called), position))
         })
     }
 
     fn read<'a>(&'a self, call: Call, may_hold: MayHold<'a>) -> Pending<'a, Reply> {
-        Box::pin(
-            async move { self.decrypted(self.calls.query_within(&call, may_hold).await?).await },
-        )
+        Box::pin(async move {
+            self.decrypted(&call, self.calls.query_within(&call, may_hold).await?).await
+        })
     }
 
     fn read_stale<'a>(&'a self, call: Call, may_hold: MayHold<'a>) -> Pending<'a, Reply> {
         let client = self.calls.clone().with_consistency(Consistency::Stale);
-        Box::pin(async move { self.decrypted(client.query_within(&call, may_hold).await?).await })
+        Box::pin(
+            async move { self.decrypted(&call, client.query_within(&call, may_hold).await?).await },
+        )
     }
 
     fn barrier(&self) -> Pending<'_, Revision> {
@@ -179,6 +221,22 @@ impl Watches for Stream {
 
     fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Update>> {
         self.1.poll_next(context)
+    }
+}
+
+/// The entries with envelopes that an operation has read as single keys, also within transactions.
+fn single_envelopes<'a>(op: &Op, result: &'a mut OpResult) -> Vec<&'a mut Entry> {
+    match (op, result) {
+        (Op::Range(range), OpResult::Range(read)) => {
+            let single = read.entries.first_mut().filter(|_| range.keys.single().is_some());
+            Vec::from_iter(single.filter(|it| is_marked(&it.value)))
+        }
+        (Op::Txn(txn), OpResult::Txn(ran)) => {
+            let branch = if ran.succeeded { &txn.then } else { &txn.otherwise };
+            let pairs = branch.iter().zip(&mut ran.results);
+            pairs.flat_map(|(op, result)| single_envelopes(op, result)).collect()
+        }
+        _ => Vec::new(),
     }
 }
 

@@ -41,7 +41,7 @@ pub(super) struct Listening {
     /// The authorities in PEM, one of which must have signed each client's certificate
     #[arg(long, value_name = "FILE", requires = "cert_file")]
     trusted_ca_file: Option<PathBuf>,
-    /// Lists of revoked certificates, in PEM or DER. Lists in the authorities' file count too
+    /// Lists of revoked certificates that those authorities have signed, in PEM or DER. Lists in the authorities' file count too
     #[arg(long, value_name = "FILE", requires = "cert_file")]
     client_crl_file: Option<PathBuf>,
 }
@@ -67,7 +67,10 @@ type Stamps = Vec<Option<Stamp>>;
 impl Listening {
     pub(super) async fn bind(&self) -> Result<Bound, Failure> {
         let stamps = self.stamps();
-        let tls = self.tls().await?;
+        let tls = match self.tls().await? {
+            Some((tls, revocations)) => Some(tls.with_revocations(revocations?)),
+            None => None,
+        };
         let mut server = match (&self.socket, self.listen) {
             (None, address) => bind_port(address.unwrap_or(DEFAULT_ADDRESS), tls.clone()).await?,
             (Some(_), None) if tls.is_some() => {
@@ -110,10 +113,16 @@ impl Listening {
                 continue;
             };
             match self.tls().await {
-                Ok(next) => {
-                    next.iter().for_each(|next| tls.replace(next));
+                Ok(Some((next, Ok(revocations)))) => {
+                    tls.replace(&next.with_revocations(revocations));
                     note("the certificates were read again");
                 }
+                // An authority that was removed must lose its trust even if its list is still there.
+                Ok(Some((next, Err(failure)))) => {
+                    tls.replace_keeping_revocations(&next);
+                    warn(&format!("{}; the earlier revocation lists stay in use", failure.message));
+                }
+                Ok(None) => {}
                 Err(failure) => {
                     warn(&format!("{}; the earlier certificates stay in use", failure.message))
                 }
@@ -130,12 +139,10 @@ impl Listening {
         files.map(|file| file.as_ref().map(Stamp::of)).collect()
     }
 
-    async fn tls(&self) -> Result<Option<Tls>, Failure> {
+    /// Reads the certificates, and separately the revocation lists.
+    async fn tls(&self) -> Result<Option<(Tls, Result<Revocations, Failure>)>, Failure> {
         let files = (&self.cert_file, &self.key_file, &self.trusted_ca_file);
         let (Some(chain), Some(key), Some(authorities)) = files else { return Ok(None) };
-        let unusable = |file: &Path, why: &dyn Display| {
-            Failure::invalid(format!("cannot use {}: {why}", file.display()))
-        };
         let read =
             async |what, path: &PathBuf| read_file(what, path.clone()).await.map(|it| as_pem(&it));
         let trusted = read("list of authorities", authorities).await?;
@@ -145,18 +152,35 @@ impl Listening {
             TlsError::Key | TlsError::Unusable(_) => unusable(key, &error),
             TlsError::Authorities => unusable(authorities, &error),
         })?;
+        let revocations = self.revocations(&tls, authorities, &trusted).await;
+        Ok(Some((tls, revocations)))
+    }
+
+    /// Reads the lists in the text of the authorities' file, and those of `--client-crl-file`.
+    async fn revocations(
+        &self,
+        tls: &Tls,
+        authorities: &Path,
+        trusted: &[u8],
+    ) -> Result<Revocations, Failure> {
         let mut revocations = Revocations::default();
         revocations
-            .add_pem(&trusted)
+            .add_pem(trusted)
             .map_err(|_| unusable(authorities, &"it has a malformed revocation list"))?;
+        tls.check_revocations(&revocations).map_err(|error| unusable(authorities, &error))?;
         if let Some(path) = &self.client_crl_file {
             let bytes = read_file("revocation list", path.clone()).await?;
             revocations
                 .add_file(&bytes, &as_pem(&bytes))
                 .map_err(|error| unusable(path, &error))?;
+            tls.check_revocations(&revocations).map_err(|error| unusable(path, &error))?;
         }
-        Ok(Some(tls.with_revocations(revocations)))
+        Ok(revocations)
     }
+}
+
+fn unusable(file: &Path, why: &dyn Display) -> Failure {
+    Failure::invalid(format!("cannot use {}: {why}", file.display()))
 }
 
 /// With a byte order mark or indented lines, a certificate of the file would be skipped in silence.

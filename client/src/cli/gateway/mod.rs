@@ -4,12 +4,15 @@
 mod api;
 mod backend;
 mod listening;
+mod namespace;
 mod refusals;
+mod users;
 
 use clap::Args;
 use conclave_config::ExitCode;
 use conclave_config::program::memory;
 use conclave_etcd::{Identity, Options};
+use futures_util::FutureExt as _;
 use std::io;
 use std::pin::pin;
 use std::time::Duration;
@@ -21,6 +24,8 @@ use super::output::{Failure, Format, print, print_json};
 use api::Api;
 use backend::Backend;
 use listening::{Bound, Listening};
+use namespace::Namespace;
+use users::Users;
 
 /// At a stop, the time to send the response of a request that has used all of its timeout.
 const RESPONSE_TIME: Duration = Duration::from_secs(1);
@@ -28,11 +33,13 @@ const RESPONSE_TIME: Duration = Duration::from_secs(1);
 /// Arguments of `gateway`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Run the gateway beside the programs that use it: they trust it as they would trust etcd, and it trusts no single replica. Anybody \
-who can connect reads and writes with this client's key, so any address but a loopback address needs mutual TLS.")]
+Run the gateway beside the programs that use it: they trust it as they would trust etcd, and it trusts no single replica. Its callers \
+read and write with this client's key. So a loopback port serves only this user and root, and any other address needs mutual TLS.")]
 pub(super) struct Gateway {
     #[command(flatten)]
     listening: Listening,
+    #[command(flatten)]
+    users: Users,
     /// Serves only certificates that have this common name or DNS name; may be repeated
     #[arg(long, value_name = "NAME", requires = "cert_file")]
     allowed_name: Vec<String>,
@@ -45,6 +52,9 @@ pub(super) struct Gateway {
     /// Puts all keys of etcd's API under this prefix, which its clients do not see
     #[arg(long, value_name = "PREFIX")]
     namespace: Option<String>,
+    /// Starts although a slash too many or too few after the namespace would put a key beside a seal
+    #[arg(long, requires = "namespace")]
+    accept_namespace: bool,
     #[command(flatten)]
     visibility: Visibility,
     /// Lets clients call applications
@@ -83,23 +93,25 @@ impl Gateway {
             bound = self.listening.bind() => bound?,
         };
         let connect = || common.connect().map(|it| self.visibility.apply(it));
-        let backend = Backend::new(connect()?, connect()?);
+        let mut options = Options::default();
+        self.users.admit(&server, &mut options)?;
+        options.namespace = self.namespace.unwrap_or_default().into_bytes();
+        // With `--sealed-for`, a value that misses its seal is withheld.
+        let may_miss_seals = self.accept_namespace || !self.visibility.sealed_for.readers.is_empty();
+        let namespace = Namespace::new(options.namespace.clone(), may_miss_seals);
+        let backend = Backend::new(connect()?, connect()?, namespace);
         let (url, mut advertised) = (server.url(), self.advertise_client_url.into_iter());
         let identity = Identity {
             cluster_id: short_id(backend.calls.cluster().as_bytes()),
             member_id: short_id(common.home()?.key.public().as_bytes()),
             client_url: advertised.next().unwrap_or_else(|| url.clone()),
         };
-        let mut options = Options::default();
         options.other_urls = advertised.collect();
         options.allowed_names = self.allowed_name;
         options.allowed_origins = self.allow_origin;
-        options.namespace = self.namespace.unwrap_or_default().into_bytes();
-        let (client, namespace) = (backend.control.clone(), options.namespace.clone());
-        let check =
-            tokio::spawn(async move { refusals::check_namespace(&client, &namespace).await });
-        // The warnings should come before the first write, but the gateway also starts while the cluster is down.
-        let _ = tokio::time::timeout(STATUS_TIMEOUT, check).await;
+        let mut check = pin!(backend.namespace.check(&backend.control).fuse());
+        // The gateway also starts while the cluster is down, and then goes on with the check.
+        tokio::time::timeout(STATUS_TIMEOUT, &mut check).await.unwrap_or(Ok(()))?;
         options.memory_limit = memory::limit();
         options.open_files_max = raise_open_files_max();
         options.logs_writes = self.log_writes;
@@ -128,6 +140,7 @@ impl Gateway {
         tokio::select! {
             ended = server.serve_until(Box::new(backend.clone()), identity, options, stop, patience) => ended?,
             never = self.listening.renew(renewal) => match never {},
+            Err(failure) = check => return Err(failure),
             never = backend.guard() => match never {},
             never = backend.examine() => match never {},
             again = async { stopping.notified().await; interrupted().await } => return again,

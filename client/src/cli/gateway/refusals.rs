@@ -67,48 +67,14 @@ impl Refusals {
     }
 }
 
-/// Warns if no write under this namespace can be permitted, or if a slash makes its keys miss a seal.
-pub(super) async fn check_namespace(client: &Client, namespace: &[u8]) {
-    if namespace.is_empty() {
-        return;
-    }
-    let (prefix, seals) = tokio::join!(prefix_of(client), client.announced_list());
-    let seals = seals.unwrap_or_default();
-    if let Some((key, seal)) = seals.prefixes.iter().find_map(|it| {
-        let missing = key_that_misses(namespace, it.prefix.as_bytes())?;
-        seals.over(&[namespace, &missing].concat()).is_none().then_some((missing, &it.prefix))
-    }) {
-        warn(&format!(
-            "a key such as {} is stored as {}, outside the sealed prefix {seal:?}, where every organization can read its value; \
-             check the last character of --namespace, or give --sealed-for",
-            shown(&key),
-            shown(&[namespace, &key].concat())
-        ));
-    }
-    if !namespace.starts_with(&prefix) {
-        let [namespace, prefix] = [namespace, &prefix].map(shown);
-        warn(&format!(
-            "the namespace {namespace} is not under {prefix}, where the gateway's key may write"
-        ));
-    }
-}
-
-/// A caller's key that would lie under this seal, but for a slash too many or too few after the namespace.
-fn key_that_misses(namespace: &[u8], seal: &[u8]) -> Option<Vec<u8>> {
-    match seal.strip_prefix(namespace)? {
-        b"/" => Some(b"x".to_vec()),
-        [b'/', ..] => None,
-        rest => namespace.ends_with(b"/").then(|| [b"/", rest, b"x"].concat()),
-    }
-}
-
 /// Empty if the cluster does not tell.
-async fn prefix_of(client: &Client) -> Vec<u8> {
+pub(super) async fn prefix_of(client: &Client) -> Vec<u8> {
     let entry = client.entry_of(client.key()).await.ok().flatten();
     entry.map(|entry| entry.prefix).unwrap_or_default()
 }
 
-fn shown(key: &[u8]) -> String {
+/// A key in quotes.
+pub(super) fn shown(key: &[u8]) -> String {
     format!("\"{}\"", cell(key, KEY_SHOWN_MAX))
 }
 

@@ -1,5 +1,6 @@
 //! The routes of the keys at a date, and of the changes of a period.
 
+use conclave_client_lib::sealing::Protection;
 use conclave_config::ExitCode;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::common::wire;
@@ -91,6 +92,7 @@ impl Api {
         let _turn = self.large.acquire().await;
         let (limit, is_row, start) =
             (asked.limit as usize, matches!(asked.span, Span::At(_)), Instant::now());
+        let is_one_value = is_row && asked.keys.single().is_some();
         let mut reader =
             Reader::of_cluster(&self.client, asked.zone.clone()).await.map_err(problem)?;
         let selection = asked.selection(&mut reader).await.map_err(problem)?;
@@ -102,6 +104,12 @@ impl Api {
             bytes += page.changes.iter().map(Change::bytes).sum::<usize>();
             next = page.next;
             let lines = Line::of(page.changes, !is_row, Opener::Values(&self.client)).await?;
+            // A program must not take an envelope for the value.
+            for line in
+                lines.iter().filter(|it| is_one_value && it.protection == Protection::Unreadable)
+            {
+                self.client.open(&line.entry.key, &line.entry.value).await?;
+            }
             items.extend(lines.iter().map(|line| Value::from(line.json(&reader.zone, is_row))));
             if items.len() >= limit || bytes >= BYTES_MAX || start.elapsed() >= TIME_MAX {
                 break;
