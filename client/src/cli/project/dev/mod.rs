@@ -139,6 +139,10 @@ fn start_gateway(
         ])
         .arg(&home)
         .args(origins.iter().flat_map(|it| ["--allow-origin", it]));
+    // Only Linux names the user of a connection. The cluster is temporary, and its keys are worth nothing elsewhere.
+    if !cfg!(target_os = "linux") {
+        command.args(["--allow-user", "any"]);
+    }
     log_to(&mut command, &home.with_extension("log"))?;
     say(&format!(
         "{organization:9} http://{address}/conclave/v1   conclave --home {}",
