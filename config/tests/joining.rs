@@ -178,8 +178,9 @@ fn a_joiner_loads_with_a_new_key_and_its_owners_home_can_be_moved() {
     );
     let options = join_options(&net, 4);
     let full = |_: &NewReplica<'_>| Err(ConfigError::Option("the disk is full".to_owned()));
-    home::join(&options, full).unwrap_err();
-    let join = home::join(&options, no_journal).unwrap();
+    assert_refused(&home::join(&options, no_journal).unwrap_err(), "--make-owner");
+    home::join_with_new_owner(&options, full).unwrap_err();
+    let join = home::join_with_new_owner(&options, no_journal).unwrap();
     assert_eq!(Some(NodeHome::load(&options.home).unwrap().member), join.value.member());
     assert_refused(&home::join(&options, no_journal).unwrap_err(), "is already there");
 
@@ -308,7 +309,10 @@ fn founders_assemble_the_same_genesis_from_their_files_in_any_order() {
     fs::write(path("genesis.toml"), render(&first)).unwrap();
     assert_eq!(genesis::load(path("genesis.toml")).unwrap(), first);
     let (genesis, key, home) = (path("genesis.toml"), path("b.key"), path("home"));
-    home::init(&InitOptions { genesis, key, home, http_address: None }, no_journal).unwrap();
+    let options = InitOptions { genesis, key, home, http_address: None };
+    assert_refused(&home::init(&options, no_journal).unwrap_err(), "--make-owner");
+    assert!(!path("home/owner").exists() && !path("home/consent.toml").exists());
+    home::init_with_new_owner(&options, &Default::default(), no_journal).unwrap();
     assert_eq!(NodeHome::load(path("home")).unwrap().member.id, ReplicaId(1));
 
     assert_refused(&of(&files[..3]).unwrap_err(), "name 3 replicas");

@@ -56,6 +56,10 @@ fn an_organization_joins_with_its_own_key_and_does_so_once() {
     let directory = tempfile::tempdir().unwrap();
     run(directory.path(), "testnet --out @/net").unwrap();
     let line = "init --genesis @/net/genesis.toml --key @/net/node2/key --home @/own";
+    let error = run(directory.path(), line).unwrap_err();
+    assert!(error.to_string().contains("--make-owner"), "{error}");
+    assert!(!directory.path().join("own/owner").exists());
+    let line = &format!("{line} --make-owner");
     run(directory.path(), line).unwrap();
     let home = NodeHome::load(directory.path().join("own")).unwrap();
     assert_eq!(home.member.id.0, 2);

@@ -467,7 +467,12 @@ fn init_again(genesis: &Path, home: &Path, version: ClusterVersion) {
     let arguments =
         ["init", "--genesis", &genesis, "--key", &key, "--home", &home, "--http-address", &http];
     let version = version.to_string();
-    let arguments = arguments.into_iter().chain(["--new-cluster", "--cluster-version", &version]);
+    let arguments = arguments.into_iter().chain([
+        "--new-cluster",
+        "--make-owner",
+        "--cluster-version",
+        &version,
+    ]);
     command::run(&binaries::conclave_node(), arguments).succeeds();
 }
 

@@ -76,7 +76,7 @@ impl Cluster {
             ("--home", text(&home)),
         ];
         let options = options.iter().flat_map(|(name, value)| [*name, value.as_str()]);
-        let arguments = ["init", "--join"].into_iter().chain(options);
+        let arguments = ["init", "--join", "--make-owner"].into_iter().chain(options);
         command::run(&binaries::conclave_node(), arguments).succeeds();
         let file = text(&home.join("replica.join"));
         self.nodes.push(Node::new(home.clone(), http_address(&home)));

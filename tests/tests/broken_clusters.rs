@@ -51,7 +51,7 @@ table! {
         |it| { it.sh("rm -r node?/data"); it.start(4) },
         "node0" => "nothing-decided" "--first-start";
     the_switch_left_a_replica_behind: pbft().unswitched(),
-        |it| it.run().sh("for id in 0 1 2; do conclave-node consent 5 --leave-behind 3 --home node$id; done"),
+        |it| it.run().sh("for id in 0 1 2; do conclave-node consent 5 --make-owner --leave-behind 3 --home node$id; done"),
         "client0" => "left-behind" "(3)" "conclave-node consent 5";
     a_recovery_was_not_finished: alone(),
         |it| it.run().sh(r#"echo '{"key":"k","value":"v"}' >state; conclave propose recover state --home node0/owner"#),
@@ -102,7 +102,7 @@ table! {
         |it| { it.sh("rm node0/owner.toml"); it.start(1) },
         "node0" => "owner-missing" "--owner FILE";
     a_home_names_a_false_owner: alone(),
-        |it| it.run().sh("rm -r node0/owner* node0/consent.toml; conclave-node consent 5 --home node0"),
+        |it| it.run().sh("rm -r node0/owner* node0/consent.toml; conclave-node consent 5 --make-owner --home node0"),
         "node0" => "owner-differs" "cannot vote";
     a_node_names_another_owner: alone(),
         |it| it.run().sh(&format!("{NEW_KEY}; conclave-node consent 5 --owner new/client.join --home node0")),
@@ -212,7 +212,7 @@ impl Broken {
 
     fn admit(&self, options: &str) {
         self.sh(&format!(
-            "conclave-node init --join --genesis genesis.toml --id 1 --organization eve --address $NET.2:27100 \
+            "conclave-node init --join --make-owner --genesis genesis.toml --id 1 --organization eve --address $NET.2:27100 \
              --client-address $NET.2:27101 --home eve; conclave propose add-replica eve/replica.join {options} --home node0/owner"
         ));
     }

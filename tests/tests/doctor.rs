@@ -162,6 +162,7 @@ fn a_replica_with_another_key_or_genesis_is_told_from_a_dead_one() {
         "--http-address",
         &http_name,
         "--new-cluster",
+        "--make-owner",
         "--genesis",
         &genesis,
         "--home",

@@ -116,7 +116,7 @@ fn a_cluster_of_release_0_3_is_switched_and_changed_and_its_old_receipts_verify(
     cluster.wait_ready();
     let load = Workload::start(cluster.client_home(1), "load", 2);
     for replica in 0..4 {
-        cluster.operator(replica, &["consent", "2"]).succeeds();
+        cluster.operator(replica, &["consent", "2", "--make-owner"]).succeeds();
     }
     cluster.wait_owned();
     let heir = cluster.admit(&["--replaces", "3"]);

@@ -41,7 +41,7 @@ fn the_bank_of_release_0_4_switches_under_load_and_is_upgraded_to_one_source() {
     };
     for replica in 0..4 {
         assert_eq!(cluster.nodes[0].status_number("cluster_version"), Ok(2));
-        cluster.operator(replica, &["consent", "3"]).succeeds();
+        cluster.operator(replica, &["consent", "3", "--make-owner"]).succeeds();
         pay(&cluster);
     }
     for node in &cluster.nodes {

@@ -28,7 +28,8 @@ fn a_running_cluster_switches_with_the_last_consent_and_each_consent_raises_the_
         let mut cluster = Cluster::start_with(&setup.unswitched());
         let load = Workload::start(cluster.client_home(0), "load", 2);
         for replica in 1..cluster.nodes.len() {
-            let said = cluster.operator(replica, &["consent", "2"]).succeeds().stdout;
+            let said =
+                cluster.operator(replica, &["consent", "2", "--make-owner"]).succeeds().stdout;
             assert!(said.contains("final") && said.contains("these admins"), "{said}");
             wait_consented(&cluster.nodes[replica], 2);
         }
@@ -40,7 +41,7 @@ fn a_running_cluster_switches_with_the_last_consent_and_each_consent_raises_the_
         }
         load.wait_for_more(20);
         assert_eq!(cluster.nodes[1].status_number("cluster_version"), Ok(1));
-        cluster.operator(0, &["consent", "2"]).succeeds();
+        cluster.operator(0, &["consent", "2", "--make-owner"]).succeeds();
         cluster.wait_owned();
         assert_eq!(cluster.nodes[1].status_number("cluster_version"), Ok(2));
         load.wait_for_more(20);
@@ -75,13 +76,13 @@ fn a_replica_that_is_left_behind_halts_until_its_operator_consents() {
         let mut cluster = Cluster::start_with(&setup.unswitched());
         let behind = (cluster.primary() + 1) % cluster.nodes.len();
         for replica in (0..cluster.nodes.len()).filter(|id| *id != behind) {
-            let words = ["consent", "2", "--leave-behind", &behind.to_string()];
+            let words = ["consent", "2", "--make-owner", "--leave-behind", &behind.to_string()];
             cluster.operator(replica, &words).succeeds();
         }
         assert_eq!(cluster.nodes[behind].wait_for_exit().code(), Some(5));
         assert!(cluster.nodes[behind].log_text().contains("conclave-node consent 2"));
         cluster.conclave(0, &["--timeout", "60s", "put", "k", "v"]).succeeds();
-        cluster.operator(behind, &["consent", "2"]).succeeds();
+        cluster.operator(behind, &["consent", "2", "--make-owner"]).succeeds();
         cluster.start_all();
         cluster.wait_owned();
         cluster.wait_ready();
@@ -94,6 +95,7 @@ fn an_invalid_consent_changes_nothing() {
     let not_a_join_file = cluster.genesis().to_string_lossy().into_owned();
     for (words, says) in [
         (&["1"][..], "cannot switch"),
+        (&["2"], "--make-owner"),
         (&["6"], "its newest is 5"),
         (&["2", "--leave-behind", "0"], "not one of the other voters"),
         (&["2", "--leave-behind", "9"], "not one of the other voters"),

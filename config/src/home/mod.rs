@@ -117,7 +117,7 @@ pub struct InitOptions {
 pub struct GovernanceOptions {
     /// The version to which the replica consents. At version 1 the home has neither a consent nor an owner.
     pub version: ClusterVersion,
-    /// The statement of its owner. Without one, a key and a home for the owner are made in `HOME/owner`.
+    /// The statement of its owner; needed unless the home names one already, or [`init_with_new_owner`] makes one.
     pub owner: Option<Signed<Join>>,
 }
 
@@ -142,7 +142,7 @@ pub struct JoinOptions {
     pub home: PathBuf,
     /// Where to serve HTTP; by default on loopback, the port being the client port plus one.
     pub http_address: Option<SocketAddr>,
-    /// The statement of its owner. Without one, a key and a home for the owner are made in `HOME/owner`.
+    /// The statement of its owner, which [`join`] needs.
     pub owner: Option<Signed<Join>>,
 }
 
@@ -159,10 +159,10 @@ pub enum Owner {
 }
 
 /// Makes the home of the replica or client that has this key in the genesis. `prepare` makes a new replica's journal.
-/// A replica consents to the newest version, and gets an owner in `HOME/owner`.
+/// A replica consents to the newest version, and keeps the owner that its home names. [`init_with`] names a first one.
 ///
 /// # Errors
-/// When the key is not in the genesis, the home is taken, or `prepare` fails. Then the home can be made again.
+/// When the key is not in the genesis, the home is taken, a replica has no owner, or `prepare` fails. Then the home can be made again.
 pub fn init<E: From<ConfigError>>(
     options: &InitOptions,
     prepare: impl FnOnce(&NewReplica<'_>) -> Result<(), E>,
@@ -179,6 +179,28 @@ pub fn init_with<E: From<ConfigError>>(
     governance: &GovernanceOptions,
     prepare: impl FnOnce(&NewReplica<'_>) -> Result<(), E>,
 ) -> Result<Owner, E> {
+    init_home(options, governance, false, prepare)
+}
+
+/// As [`init_with`], but a replica without an owner gets one in `HOME/owner`. Whoever can read the server casts its votes until
+/// that directory is moved.
+///
+/// # Errors
+/// As [`init`].
+pub fn init_with_new_owner<E: From<ConfigError>>(
+    options: &InitOptions,
+    governance: &GovernanceOptions,
+    prepare: impl FnOnce(&NewReplica<'_>) -> Result<(), E>,
+) -> Result<Owner, E> {
+    init_home(options, governance, true, prepare)
+}
+
+fn init_home<E: From<ConfigError>>(
+    options: &InitOptions,
+    governance: &GovernanceOptions,
+    makes_owner: bool,
+    prepare: impl FnOnce(&NewReplica<'_>) -> Result<(), E>,
+) -> Result<Owner, E> {
     // A consent is final and an owner outlives a journal, so a home that is made again keeps both.
     let kept = GOVERNANCE_FILES.map(|name| options.home.join(name));
     let given = [&options.genesis, &options.key].into_iter().chain(&kept);
@@ -193,7 +215,7 @@ pub fn init_with<E: From<ConfigError>>(
         let _lock = lock_vacant(&options.home, &given)?;
         let http = options.http_address.or_else(|| default_http(member));
         write_node(&options.home, &genesis, member, &key, &place, http, |replica| {
-            write_governance(&options.home, replica, governance)?;
+            write_governance(&options.home, replica, governance, makes_owner)?;
             prepare(replica)
         })?;
         return Ok(Owner::Replica(member.clone()));
@@ -250,14 +272,28 @@ pub fn init_founder<E: From<ConfigError>>(
 /// `HOME/replica.join`. The key is made together with the journal, so it cannot have voted before.
 ///
 /// # Errors
-/// When an option is invalid, the id is known to be taken, the home is taken, or `prepare` fails. Then nothing new stays
-/// behind.
+/// When an option is invalid, the owner is missing, the id is known to be taken, the home is taken, or `prepare` fails. Then
+/// nothing new stays behind.
 pub fn join<E: From<ConfigError>>(
     options: &JoinOptions,
     prepare: impl FnOnce(&NewReplica<'_>) -> Result<(), E>,
 ) -> Result<Signed<Join>, E> {
     join_without_owner(options, |replica| {
-        name_owner(&options.home, replica, options.owner.as_ref())?;
+        name_owner(&options.home, replica, options.owner.as_ref(), false)?;
+        prepare(replica)
+    })
+}
+
+/// As [`join`], but it makes a missing owner as [`init_with_new_owner`] does.
+///
+/// # Errors
+/// As [`join`].
+pub fn join_with_new_owner<E: From<ConfigError>>(
+    options: &JoinOptions,
+    prepare: impl FnOnce(&NewReplica<'_>) -> Result<(), E>,
+) -> Result<Signed<Join>, E> {
+    join_without_owner(options, |replica| {
+        name_owner(&options.home, replica, options.owner.as_ref(), true)?;
         prepare(replica)
     })
 }
@@ -316,24 +352,27 @@ fn write_governance(
     home: &Path,
     replica: &NewReplica<'_>,
     options: &GovernanceOptions,
+    makes_owner: bool,
 ) -> Result<(), ConfigError> {
     if options.version == ClusterVersion::FIRST {
         return Ok(());
     }
-    name_owner(home, replica, options.owner.as_ref())?;
+    name_owner(home, replica, options.owner.as_ref(), makes_owner)?;
     // A consent is final, so it follows everything that may be refused.
     consent(options.version).give(home).map(drop)
 }
 
-/// Names this owner, or else one whose key is made here.
+/// Names this owner, or else keeps the one that the home names. It makes an owner's key only if it is asked to.
 fn name_owner(
     home: &Path,
     replica: &NewReplica<'_>,
     owner: Option<&Signed<Join>>,
+    makes_owner: bool,
 ) -> Result<(), ConfigError> {
     match owner {
         Some(owner) => OwnerFile::first(home, replica.member, owner.clone()),
-        None => OwnerFile::ensure(home, replica.genesis, replica.member),
+        None if makes_owner => OwnerFile::ensure(home, replica.genesis, replica.member),
+        None => OwnerFile::require(home),
     }
     .map(drop)
 }

@@ -78,6 +78,16 @@ impl OwnerFile {
         Self { number: number.max(now), owner }.write(home.as_ref())
     }
 
+    /// Returns the owner that a home names.
+    ///
+    /// # Errors
+    /// When it names none, or as [`Self::of_home`].
+    pub fn require(home: impl AsRef<Path>) -> Result<Self, ConfigError> {
+        let why = "this replica needs an owner, whose key casts its votes and belongs on another machine; run `conclave init` \
+                   there and give its join file with --owner, or make the key on this server with --make-owner";
+        Self::of_home(home)?.ok_or_else(|| ConfigError::Option(why.to_owned()))
+    }
+
     /// Returns the owner that a home names. If it names none, makes a key and a home for one in `HOME/owner`, with copies
     /// of the genesis and the members file, so that the directory also works on another machine.
     ///

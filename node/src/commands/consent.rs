@@ -28,9 +28,12 @@ pub struct ConsentArgs {
     /// Replicas without whose consent the cluster may switch. They halt until their operators consent too.
     #[arg(long, value_delimiter = ',', value_name = "ID,…")]
     leave_behind: Vec<u16>,
-    /// The join file of the key that votes for this replica [default: a new key in HOME/owner].
+    /// The join file of the key that votes for this replica; a first consent needs it.
     #[arg(long, value_name = "FILE")]
     owner: Option<PathBuf>,
+    /// Make a first owner's key in HOME/owner instead. Whoever can read this server casts its votes until you move that directory.
+    #[arg(long, conflicts_with = "owner")]
+    make_owner: bool,
 }
 
 /// Writes the consent and the owner into the home, and says what follows from them.
@@ -52,7 +55,10 @@ pub fn run(args: ConsentArgs) -> Result<(), CommandError> {
             Some(OwnerFile::name(&args.home, &home.member, join_file::load_owner(file)?)?)
         }
         None if has_lost_files && !had_owner => None,
-        None => Some(OwnerFile::ensure(&args.home, &home.genesis, &home.member)?),
+        None if args.make_owner => {
+            Some(OwnerFile::ensure(&args.home, &home.genesis, &home.member)?)
+        }
+        None => Some(OwnerFile::require(&args.home)?),
     };
     let keep = |file| owner_file::keep_first_keys(&args.home, &home.member, file);
     let first_keys = args.owner.as_deref().map(keep).transpose()?.flatten();

@@ -5,7 +5,7 @@ use super::{CommandError, cluster_version, create_journal, warn_of};
 use conclave_config::genesis::assemble::{self, AssembleOptions, Founding, fingerprint};
 use conclave_config::genesis::{join_file, settings};
 use conclave_config::home::{self, from_key, owner_file, replica_keys};
-use conclave_config::home::{GovernanceOptions, InitOptions, JoinOptions, Owner, init_with, join};
+use conclave_config::home::{GovernanceOptions, InitOptions, JoinOptions, Owner};
 use conclave_config::{Algorithm, ExitCode, genesis, shell_word};
 use conclave_consensus::common::join::Join;
 use conclave_consensus::common::membership::{Genesis, Member};
@@ -45,10 +45,13 @@ pub struct InitArgs {
     /// The version to which the replica consents; with 1 it gives no consent and has no owner.
     #[arg(long, default_value_t = ClusterVersion::NEWEST, value_name = "N", value_parser = cluster_version)]
     cluster_version: ClusterVersion,
-    /// The join file of the key that votes for the replica [default: a new key in HOME/owner].
+    /// The join file of the key that votes for the replica, which `conclave init` makes on another machine.
     #[arg(long, value_name = "FILE")]
     owner: Option<PathBuf>,
-    /// With --join: make no owner, since `conclave join-file` adds one to the join file.
+    /// Make the owner's key in HOME/owner instead. Whoever can read this server casts its votes until you move that directory.
+    #[arg(long, conflicts_with_all = ["owner", "no_owner", "founders", "restore"])]
+    make_owner: bool,
+    /// With --join: name no owner, since `conclave join-file` adds one to the join file, or the replica only observes.
     #[arg(long, requires = "join", conflicts_with_all = ["owner", "key", "founders"])]
     no_owner: bool,
     /// Make a replica that joins a running cluster, with a new key.
@@ -129,7 +132,7 @@ pub fn run(args: InitArgs) -> Result<(), CommandError> {
     if let (Some(seat), Some(organization)) = (args.seat.seat(), args.organization) {
         let options =
             JoinOptions { genesis, members, organization, seat, home, http_address, owner };
-        return join_cluster(&options, args.no_owner);
+        return join_cluster(&options, args.no_owner, args.make_owner);
     }
     let key = args.key.unwrap_or_else(|| home.join("key"));
     let options = InitOptions { genesis, key, home, http_address };
@@ -166,7 +169,10 @@ pub fn run(args: InitArgs) -> Result<(), CommandError> {
     }
     let owner = match &founding {
         Some(founding) => home::init_founder(&options, founding, create_journal)?,
-        None => init_with(&options, &governance, create_journal)?,
+        None if args.make_owner => {
+            home::init_with_new_owner(&options, &governance, create_journal)?
+        }
+        None => home::init_with(&options, &governance, create_journal)?,
     };
     warn_of(&genesis);
     let home = shell_word(&options.home);
@@ -201,15 +207,26 @@ pub fn run(args: InitArgs) -> Result<(), CommandError> {
 }
 
 /// Makes the home of a replica that joins a running cluster, and says how it is admitted.
-fn join_cluster(options: &JoinOptions, no_owner: bool) -> Result<(), CommandError> {
-    let join = if no_owner { home::join_without_owner } else { join };
+fn join_cluster(
+    options: &JoinOptions,
+    no_owner: bool,
+    make_owner: bool,
+) -> Result<(), CommandError> {
+    let join = match (no_owner, make_owner) {
+        (true, _) => home::join_without_owner,
+        (false, true) => home::join_with_new_owner,
+        (false, false) => home::join,
+    };
     let Join { organization, key, .. } = join(options, create_journal)?.value;
     let (id, home) = (options.seat.id, shell_word(&options.home));
     let file = shell_word(&options.home.join(replica_keys::JOIN_FILE_NAME));
     let mut out = std::io::stdout().lock();
     writeln!(out, "replica {id} of {organization}: conclave-node start --home {home}")?;
     if no_owner {
-        writeln!(out, "its key is {key}; complete a copy of {file} with `conclave join-file`")?;
+        writeln!(
+            out,
+            "its key is {key}; unless it only observes, complete a copy of {file} with `conclave join-file`"
+        )?;
         return Ok(writeln!(
             out,
             "fingerprint {}",

@@ -122,7 +122,7 @@ impl Source {
         };
         let http = home::default_http(&member);
         home::write_node(home, &self.genesis, &member, &self.key, &place, http, |replica| {
-            home::write_governance(home, replica, &governance)?;
+            home::write_governance(home, replica, &governance, false)?;
             members.store(home, &self.genesis)?;
             if !self.genesis.membership.members.contains(&member) {
                 replica_keys::save_entry(home, &self.key, &member)?;
