@@ -33,6 +33,9 @@ pub(super) fn newcomer_address(genesis: &Genesis) -> Result<SocketAddr, Failure>
     Ok(SocketAddr::new(last.ip(), last.port() + PORT_STEP))
 }
 
+/// The home of the newcomer's owner, which lies outside that of its replica.
+const NEWCOMER_OWNER: &str = "newcomer-owner";
+
 impl Story {
     /// Lets the other organizations vote a newcomer into the seat of the liar, if there is one.
     pub(super) async fn expel(
@@ -99,7 +102,7 @@ impl Story {
         self.conclave(&["init", "--genesis", &genesis, "--organization", NEWCOMER], &home).await?;
         let join = self.path(&format!("{home}/client.join"));
         let add = ["clients", "add", &join, "--role", "writer", "--prefix", ""];
-        self.conclave(&add, &owner(NEWCOMER_ID)).await?;
+        self.conclave(&add, NEWCOMER_OWNER).await?;
         let successor = cluster.new_client(NEWCOMER_ID)?;
         successor.put(b"berth/1", b"free").await?;
         self.traffic.replace(liar, &successor).await;
@@ -120,7 +123,20 @@ impl Story {
         let for_clients = SocketAddr::new(address.ip(), address.port() + 1).to_string();
         let (genesis, id, for_peers) =
             (self.path("genesis.toml"), NEWCOMER_ID.to_string(), address.to_string());
+        let init = [
+            "init",
+            "--owner",
+            "--genesis",
+            &genesis,
+            "--members",
+            &members,
+            "--organization",
+            NEWCOMER,
+        ];
+        self.conclave(&init, NEWCOMER_OWNER).await?;
+        let owner = self.path(&format!("{NEWCOMER_OWNER}/client.join"));
         let mut arguments = vec!["init", "--join", "--genesis", &genesis, "--members", &members];
+        arguments.extend(["--owner", &owner]);
         arguments.extend(["--id", &id, "--organization", NEWCOMER, "--home", &home]);
         arguments.extend(["--address", &for_peers, "--client-address", &for_clients]);
         succeeded(run(&self.binary, &arguments).await?)?;
