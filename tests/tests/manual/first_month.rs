@@ -197,7 +197,7 @@ impl Month {
     }
 
     fn join_and_leave(&mut self) {
-        self.admit("Bank", "", "");
+        self.admit("Bank", "--make-owner", "");
         self.workstation(0)
             .attempt("conclave --home owner propose add-replica exchange/4.join")
             .exits(4)
@@ -215,7 +215,7 @@ impl Month {
     }
 
     fn add_an_observer(&mut self) {
-        self.admit("Auditor", "", "--observer");
+        self.admit("Auditor", "--no-owner", "--observer");
         self.until(
             self.workstation(0),
             "conclave --home client get Harbor/day --observer 6 --require",
@@ -273,7 +273,15 @@ impl Month {
             next.workstation(owner).run(&format!("{approve} --state exchange/state"));
         }
         // The tutorial has written this key into the new cluster too.
-        next.workstation(3).run(recover).says(&["left out 1", "Harbor/shipment/7"]);
+        next.workstation(3).attempt(recover).exits(1).says(&[
+            "left out 1",
+            "Harbor/shipment/7",
+            "--allow-partial",
+        ]);
+        next.workstation(0)
+            .attempt("conclave --home owner propose recover exchange/state")
+            .exits(4)
+            .says(&["passed already", "--force"]);
         assert!(next.workstation(0).run(recover).stdout.starts_with("already done"));
         let read = "conclave --home client get Harbor/day; conclave --home client get Customs/shop";
         assert_eq!(next.workstation(1).run(read).stdout, "Harbor/day\n11\nCustoms/shop\nopen\n");

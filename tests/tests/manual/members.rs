@@ -137,6 +137,17 @@ fn a_proven_liar_is_expelled() {
     reader.0.follow(between(&page("operate/members.md"), "## Join", "Both machines print"));
     // An owner waits only seconds for the replica, and a busy machine may need longer to open its ledger.
     reader.0.servers[4].run("until grep -q recovered node.log; do sleep 0.1; done");
+    // Nobody can vouch for the keys while the replica is silent.
+    reader.0.servers[4].run(
+        "conclave-node init --join --genesis exchange/genesis.toml --organization Absent --id 9 --address $HOST:27190 \
+           --client-address $HOST:27191 --no-owner --home absent; cp absent/replica.join exchange/absent",
+    );
+    reader.0.workstations[4]
+        .run("conclave join-file exchange/absent --prefix Absent/ --owner-home absent-owner --client-home absent-client");
+    reader.0.workstations[0]
+        .attempt("conclave --home owner propose add-replica exchange/absent --observer")
+        .exits(4)
+        .says(&["cannot be asked for its owner", "--force"]);
     let greedy = "cp exchange/Bank.join exchange/greedy; conclave join-file exchange/greedy --prefix Harbor/bank/";
     reader.0.workstations[4].run(greedy);
     reader.0.workstations[0]

@@ -11,7 +11,7 @@ use std::io::{IsTerminal as _, Write as _};
 
 use super::ask;
 use crate::cli::common::{Common, closing, require_proofs};
-use crate::cli::output::{Failure, Format, print, print_json, warn};
+use crate::cli::output::{Failure, Format, print, print_json};
 
 pub(crate) async fn run(common: &Common) -> Result<ExitCode, Failure> {
     let client = common.connect()?;
@@ -42,7 +42,10 @@ async fn anchor(client: &Client, common: &Common) -> Result<(Sequence, usize), F
             common.has_done(format!("the blocks from {lowest} on are anchored now"));
         }
         match missing {
-            Some(BrowseError::NotFound(why)) => warn(&why),
+            Some(BrowseError::NotFound(why)) => {
+                let why = format!("only the blocks from {lowest} on are anchored: {why}");
+                return Err(Failure::new(ExitCode::Error, why));
+            }
             Some(error) => return Err(error.into()),
             None if lowest > Sequence(1) => {
                 report_progress(lowest);

@@ -11,7 +11,7 @@ use conclave_consensus::execution::governance::Motion;
 use super::checks::SILENCE;
 use crate::cli::output::Failure;
 
-/// Returns a warning unless the replica confirms the motion's keys. Without `force`, refuses keys that it contradicts.
+/// Refuses the motion's keys unless the replica confirms them. With `force` it returns a warning instead.
 pub(super) async fn check_keys(
     client: &Client,
     motion: &Motion,
@@ -22,9 +22,15 @@ pub(super) async fn check_keys(
     let (id, name, proposed) = (member.id, printable(&member.organization), keys.owner.value.key);
     let unconfirmed = |why: String| {
         let writer = keys.client.value.key;
-        Ok(Some(format!(
-            "{why}; confirm with {name} that its owner is {proposed} and its writer {writer}"
-        )))
+        let check =
+            format!("confirm with {name} that its owner is {proposed} and its writer {writer}");
+        if force {
+            return Ok(Some(format!("{why}; {check}")));
+        }
+        let advice = format!(
+            "have {name} start it and run `conclave-node consent --owner` with this file, or {check}, and add --force"
+        );
+        Err(Failure::new(ExitCode::Refused, format!("{why}, so no vote was cast; {advice}")))
     };
     let named = match client.introduction_of(member, SILENCE.min(client.timeout())).await {
         Ok(named) => named,

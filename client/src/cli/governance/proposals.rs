@@ -41,7 +41,7 @@ pub(in crate::cli) struct Proposals {
 pub(in crate::cli) struct Approve {
     /// The proposal's id, or its first digits
     id: String,
-    /// Votes even while another voter is unfit, or for an address, prefix, limit, deployment or setup that looks wrong
+    /// Votes even while another voter is unfit, for an owner that its replica has not confirmed, for a second recovery of the same keys, or for an address, prefix, limit, deployment or setup that looks wrong
     #[arg(long)]
     force: bool,
     /// For a recovery, your own copy of the keys, which has to be the proposed one

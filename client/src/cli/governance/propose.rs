@@ -103,7 +103,7 @@ struct Risks {
     /// Says in the proposal that one organization may then run more voters than may be faulty
     #[arg(long)]
     allow_concentration: bool,
-    /// Proposes even while another voter is unfit, or with an address or prefix that looks wrong
+    /// Proposes even while another voter is unfit, with an address or prefix that looks wrong, or with an owner that the replica has not confirmed
     #[arg(long)]
     force: bool,
 }
@@ -228,6 +228,9 @@ struct Suspension {
 struct Recovery {
     /// The file that `conclave-node recover` or `conclave-node snapshot export` wrote
     file: PathBuf,
+    /// Proposes even keys that were recovered before, which brings back those that were deleted since
+    #[arg(long)]
+    force: bool,
     #[command(flatten)]
     receipt: ReceiptTo,
 }
@@ -259,10 +262,10 @@ impl Propose {
                 return propose_or_approve(motion, force, &receipt, common).await;
             }
             Subject::Organization(Organization { receipt, force, .. })
+            | Subject::Recover(Recovery { receipt, force, .. })
             | Subject::Limit(Limit { receipt, force, .. }) => (receipt, None, force),
             Subject::RemoveOrganization(RemoveOrganization { receipt, .. })
             | Subject::Owner(Owner { receipt, .. })
-            | Subject::Recover(Recovery { receipt, .. })
             | Subject::Compact(Compaction { receipt, .. })
             | Subject::Reserve(Reserve { receipt, .. })
             | Subject::Suspend(Suspension { receipt, .. })

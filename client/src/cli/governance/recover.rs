@@ -18,7 +18,7 @@ use super::state_file::{StateDigests, StateFile};
 use crate::cli::common::{Common, closing, run_blocking};
 use crate::cli::output::{Failure, Format, print, print_json, warn};
 
-/// The most keys that the warning about left-out rows names.
+/// The most keys that the message about left-out rows names.
 const NAMED_MAX: usize = 10;
 
 /// Arguments of `recover`.
@@ -29,6 +29,9 @@ owner can run it again.")]
 pub(in crate::cli) struct Recover {
     /// The file that `conclave-node recover` or `conclave-node snapshot export` wrote
     file: PathBuf,
+    /// Succeeds even if keys are left out, such as those that exist already
+    #[arg(long)]
+    allow_partial: bool,
 }
 
 /// The fate of a file's rows.
@@ -50,12 +53,6 @@ impl Recover {
         common.if_interrupted("the keys so far stay, and the same command goes on after them");
         let Tally { earlier, written, left_out, named } =
             closing(&client, self.submit(&client, &digests, common)).await?;
-        if left_out > 0 {
-            warn(&format!(
-                "left out {left_out} of the keys, which exist already, belong to a deployed application, or are plain under a seal, such as {}",
-                named.join(", ")
-            ));
-        }
         let keys = digests.keys;
         let words = match (earlier, written + left_out) {
             (_, 0) => "already done: this file has been recovered\n".to_owned(),
@@ -67,6 +64,17 @@ impl Recover {
                 &json!({"keys": keys, "written": written, "left_out": left_out, "earlier": earlier}),
             )?,
             Format::Simple | Format::Table => print(words.as_bytes())?,
+        }
+        if left_out > 0 {
+            let gap = format!(
+                "left out {left_out} of the keys, which exist already, belong to a deployed application, or are plain under a seal, such as {}",
+                named.join(", ")
+            );
+            if !self.allow_partial {
+                let advice = "all others are written, so compare these with the file; --allow-partial accepts that";
+                return Err(Failure::new(ExitCode::Error, format!("{gap}; {advice}")));
+            }
+            warn(&gap);
         }
         Ok(ExitCode::Ok)
     }

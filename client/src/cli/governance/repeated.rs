@@ -53,7 +53,7 @@ pub(super) fn is_in_force(overview: &Overview, motion: &Motion) -> bool {
     })
 }
 
-/// Warns of a recovery of the rows of one that has passed.
+/// The risk of a recovery of the rows of one that has passed.
 pub(super) fn second_recovery(overview: &Overview, motion: &Motion) -> Option<String> {
     let mut passed = overview.governance.closed.iter().filter(|it| it.closing == Closing::Passed);
     (matches!(motion, Motion::Recover { .. }) && passed.any(|it| it.proposal.motion == *motion)).then(|| {

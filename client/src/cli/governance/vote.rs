@@ -150,6 +150,12 @@ async fn refuse_risks(
     motion: &Motion,
     is_accused: bool,
 ) -> Result<Vec<String>, Failure> {
+    if let Some(risk) = repeated::second_recovery(overview, motion) {
+        return Err(Failure::new(
+            ExitCode::Refused,
+            format!("{risk}; add --force if you mean that"),
+        ));
+    }
     prefixes::refuse_overlap(overview, motion)?;
     prefixes::refuse_cut_word(overview, motion)?;
     let leaver = checks::leaver(motion);
