@@ -83,7 +83,7 @@ fn a_client_with_a_narrower_prefix_calls_only_what_it_is_granted() {
     call("trusted", 1).succeeds();
     let key = sh("cut -c-16 trusted.key").stdout;
     let listed =
-        format!("call every application in its name: {} (prefix \"acme/desk/\").", key.trim());
+        format!("call every application in its name: {} (prefix 'acme/desk/').", key.trim());
     wait::until(&listed, || {
         Some(()).filter(|()| doctor(0).contains(&listed)).ok_or_else(|| doctor(0))
     });
