@@ -1,8 +1,10 @@
 //! An owner gives a client its organization's encryption keys, and the seals that it trusts.
 
+use conclave_config::ConfigError;
 use conclave_config::client_key::{self, Passphrase};
 use conclave_config::home::client_config::ClientConfig;
 use conclave_config::home::encryption_keys::{self, EncryptionKeys};
+use conclave_config::home::home_keys::HomeKeys;
 use conclave_config::home::node_config;
 use conclave_config::home::seals_file::SealsFile;
 use conclave_consensus::clients::frames::read_wire::Consistency;
@@ -33,8 +35,11 @@ impl Client {
     /// Writes the encryption keys of this owner's organization into a client's home, former ones too, with the seals that this
     /// home trusts. The client goes back to an earlier generation only if the owner has signed or accepted that.
     ///
+    /// If that home has a passphrase, the keys get it too. It is asked for as [`client_key::read`] does, unless it is given.
+    ///
     /// # Errors
-    /// As [`Self::recipient`], when the home belongs to a node or to another organization's client, and when a file cannot be written.
+    /// As [`Self::recipient`], when the home belongs to a node or to another organization's client, when its passphrase is missing
+    /// or wrong, and when a file cannot be written.
     pub async fn hand_out(
         &self,
         home: &Path,
@@ -42,15 +47,19 @@ impl Client {
     ) -> Result<HandedOut, GovernError> {
         let ownership = self.ownership().await?;
         let entry = self.check_home(home, &ownership.organization).await?;
-        let write =
-            |(number, key): (u32, Arc<_>)| encryption_keys::write(home, (number, &key), passphrase);
-        let files = self
-            .all_keys(&ownership)
-            .await?
-            .into_iter()
-            .map(write)
-            .collect::<Result<_, _>>()
-            .map_err(ClientError::from)?;
+        let keys = self.all_keys(&ownership).await?;
+        let (directory, given) = (home.to_owned(), passphrase.cloned());
+        // A passphrase may have to be typed.
+        let write = move || -> Result<Vec<_>, ConfigError> {
+            let passphrase =
+                HomeKeys::of(&directory)?.passphrase_for(keys.keys().copied(), given)?;
+            let write = |(number, key): (u32, Arc<_>)| {
+                encryption_keys::write(&directory, (number, &key), passphrase.as_ref())
+            };
+            keys.into_iter().map(write).collect()
+        };
+        let written = tokio::task::spawn_blocking(write).await.map_err(|_| ClientError::Stopped)?;
+        let files = written.map_err(ClientError::from)?;
         Ok(HandedOut { files, disputed: self.hand_on_trust(home, entry).await? })
     }
 

@@ -74,6 +74,16 @@ pub fn read(path: &Path, access: &KeyAccess) -> Result<SecretKey, ConfigError> {
     unlock(&KeyFile::read(path)?, access)
 }
 
+/// As [`read`] with the default [`KeyAccess`], but tries these passphrases before it asks for one.
+pub(crate) fn read_trying<'a>(
+    path: &Path,
+    known: impl IntoIterator<Item = &'a Passphrase>,
+) -> Result<SecretKey, ConfigError> {
+    let file = KeyFile::read(path)?;
+    let open = |passphrase| unlock(&file, &KeyAccess { passphrase, agent: None });
+    known.into_iter().find_map(|it| open(Some(it.clone())).ok()).map_or_else(|| open(None), Ok)
+}
+
 /// The public key of a key file of any kind, which takes neither passphrase nor agent.
 ///
 /// # Errors
@@ -185,16 +195,18 @@ pub(crate) fn has_passphrase(path: &Path) -> Result<bool, ConfigError> {
 
 fn unlock(file: &KeyFile, access: &KeyAccess) -> Result<SecretKey, ConfigError> {
     let path = file.path();
-    match openssh::parse(file)? {
-        None => Ok(SecretKey::from_pem(file)?),
+    let (key, passphrase) = match openssh::parse(file)? {
+        None => (SecretKey::from_pem(file)?, None),
         Some((public, Content::Public)) => {
             let socket = access.agent.clone().or_else(conclave_system::agent::usual);
-            Ok(agent::open(path, public, socket)?)
+            (agent::open(path, public, socket)?, None)
         }
         Some((_, Content::Private(key))) => {
-            openssh::decrypt(path, &key, access.passphrase.as_ref())
+            openssh::decrypt(path, &key, access.passphrase.as_ref())?
         }
-    }
+    };
+    Passphrase::remember(key.public(), passphrase);
+    Ok(key)
 }
 
 /// The path in an environment variable, unless that is unset or empty.

@@ -110,24 +110,20 @@ pub(super) fn parse(file: &KeyFile) -> Result<Option<(PublicKey, Content)>, Conf
     Ok(Some((PublicKey::from_bytes(key.0), content)))
 }
 
-/// Opens a private key, and asks for its passphrase if it has one and none is given.
+/// Opens a private key, and asks for its passphrase if it has one and none is given. Returns that passphrase too.
 pub(super) fn decrypt(
     path: &Path,
     key: &Private,
     given: Option<&Passphrase>,
-) -> Result<SecretKey, ConfigError> {
-    let open = |passphrase: &Passphrase| {
-        let wrong = "the passphrase is wrong, or the file is damaged";
-        let why = if passphrase.is_utf16() { super::passphrase::UTF16 } else { wrong };
-        key.open(passphrase.as_bytes()).ok_or_else(|| invalid(path, why))
-    };
-    match given {
-        _ if !key.is_encrypted() => {
-            key.open(&[]).ok_or_else(|| invalid(path, "the key is damaged; copy it again"))
-        }
-        Some(passphrase) => open(passphrase),
-        None => open(&Passphrase::for_key(path)?),
+) -> Result<(SecretKey, Option<Passphrase>), ConfigError> {
+    if !key.is_encrypted() {
+        let damaged = || invalid(path, "the key is damaged; copy it again");
+        return Ok((key.open(&[]).ok_or_else(damaged)?, None));
     }
+    let passphrase = given.cloned().map_or_else(|| Passphrase::for_key(path), Ok)?;
+    let wrong = "the passphrase is wrong, or the file is damaged";
+    let why = if passphrase.is_utf16() { super::passphrase::UTF16 } else { wrong };
+    Ok((key.open(passphrase.as_bytes()).ok_or_else(|| invalid(path, why))?, Some(passphrase)))
 }
 
 /// The text of a file with this key, which must not be external.

@@ -4,10 +4,13 @@
 use super::{invalid, path_in};
 use crate::error::ConfigError;
 use crate::program::terminal::for_terminal;
+use conclave_crypto::PublicKey;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::Path;
+use std::sync::{Mutex, PoisonError};
 use zeroize::Zeroizing;
 
 /// The environment variable that names a file whose first line is the passphrase.
@@ -19,7 +22,12 @@ const BYTES_MAX: usize = 1023;
 pub(super) const UTF16: &str =
     "the passphrase's file is in UTF-16, as PowerShell 5 writes it; save it as UTF-8";
 
+/// The passphrase of each key that this process has opened. A home's other keys have the same one, and are read much later. By
+/// then nobody may be at the terminal, and a pipe cannot be read twice.
+static OPENED: Mutex<BTreeMap<PublicKey, Passphrase>> = Mutex::new(BTreeMap::new());
+
 /// A passphrase of 1 to 1,023 bytes, which are zeroed when it is dropped.
+#[derive(Clone)]
 pub struct Passphrase(Zeroizing<Vec<u8>>);
 
 impl Passphrase {
@@ -73,7 +81,18 @@ impl Passphrase {
         Ok(first)
     }
 
-    pub(super) fn for_key(key: &Path) -> Result<Self, ConfigError> {
+    /// The passphrase with which this process has last opened this key, if that had one.
+    pub(crate) fn of_opened(key: PublicKey) -> Option<Self> {
+        OPENED.lock().unwrap_or_else(PoisonError::into_inner).get(&key).cloned()
+    }
+
+    pub(super) fn remember(key: PublicKey, passphrase: Option<Self>) {
+        let mut opened = OPENED.lock().unwrap_or_else(PoisonError::into_inner);
+        opened.remove(&key);
+        opened.extend(passphrase.map(|it| (key, it)));
+    }
+
+    pub(crate) fn for_key(key: &Path) -> Result<Self, ConfigError> {
         let ask = || Self::ask("Passphrase", key, PASSPHRASE_VARIABLE);
         path_in(PASSPHRASE_VARIABLE).map_or_else(ask, |file| Self::of_variable(&file))
     }

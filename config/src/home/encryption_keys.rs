@@ -1,9 +1,9 @@
 //! The files `encryption-key.NUMBER`, with which a client reads the values that were sealed for its organization.
 //!
-//! Each is an ordinary [key file](crate::client_key), and may have a passphrase. An owner needs none for the keys that it has made
+//! Each is an ordinary [key file](crate::client_key), and has the [home's passphrase](super::home_keys). An owner needs none for the keys that it has made
 //! itself, since those follow from its own key.
 
-use crate::client_key::{self, KeyAccess, Passphrase};
+use crate::client_key::{self, Passphrase};
 use crate::error::ConfigError;
 use crate::files::create_private_directory;
 use conclave_consensus::execution::governance::seals::{FormerKey, Generation, Recipient};
@@ -34,6 +34,8 @@ pub struct EncryptionKeys {
     directories: Vec<PathBuf>,
     /// The home's own key, which may be an owner's.
     own: SecretKey,
+    /// The passphrase with which that key was opened.
+    passphrase: Option<Passphrase>,
     /// The files by their numbers, as they were last listed.
     files: BTreeMap<u32, KeyFile>,
 }
@@ -43,6 +45,8 @@ struct KeyFile {
     path: PathBuf,
     stamp: Option<Stamp>,
     listed: Instant,
+    /// The passphrase of the home's own key.
+    passphrase: Option<Passphrase>,
     content: Option<Result<Arc<EncryptionKey>, String>>,
 }
 
@@ -51,29 +55,31 @@ impl EncryptionKeys {
     #[must_use]
     pub fn new(directories: &[&Path], own: SecretKey) -> Self {
         let directories = directories.iter().map(|it| it.to_path_buf()).collect();
-        Self { directories, own, files: BTreeMap::new() }
+        Self {
+            directories,
+            passphrase: Passphrase::of_opened(own.public()),
+            own,
+            files: BTreeMap::new(),
+        }
     }
 
-    /// Lists the files again, and returns whether any has come, gone or changed.
+    /// Lists the files again, and returns whether any has come, gone or changed. A plain file that was copied into a home with a
+    /// passphrase gets that passphrase.
     pub fn refresh(&mut self) -> bool {
-        let entries = self.directories.iter().flat_map(fs::read_dir).flatten().flatten();
-        let found = BTreeMap::from_iter(entries.filter_map(|entry| {
-            let number: u32 =
-                entry.file_name().to_str()?.strip_prefix(FILE_PREFIX)?.parse().ok()?;
-            let stamp = fs::metadata(entry.path()).ok().as_ref().map(Stamp::of);
-            Some((
-                number,
-                KeyFile { path: entry.path(), stamp, listed: Instant::now(), content: None },
-            ))
-        }));
+        let found = self.list();
         let is_same = |(number, new): (&u32, &KeyFile)| {
             self.files.get(number).is_some_and(|old| old.path == new.path && old.stamp == new.stamp)
         };
-        let has_changed = found.len() != self.files.len() || !found.iter().all(is_same);
-        if has_changed {
-            self.files = found;
+        if found.len() == self.files.len() && found.iter().all(is_same) {
+            return false;
         }
-        has_changed
+        self.files = found;
+        if let Some(passphrase) = &self.passphrase {
+            // A home that cannot be written, such as a mounted secret, still has to open.
+            self.files.values().for_each(|file| drop(protect(&file.path, passphrase)));
+            self.files = self.list();
+        }
+        true
     }
 
     /// Whether the home had a key file when they were last listed.
@@ -161,6 +167,14 @@ impl EncryptionKeys {
         generation.former_keys.iter().rfind(is_own).map(|former| former.generation)
     }
 
+    fn list(&self) -> BTreeMap<u32, KeyFile> {
+        BTreeMap::from_iter(list(&self.directories).map(|(number, path)| {
+            let stamp = fs::metadata(&path).ok().as_ref().map(Stamp::of);
+            let (listed, passphrase) = (Instant::now(), self.passphrase.clone());
+            (number, KeyFile { path, stamp, listed, passphrase, content: None })
+        }))
+    }
+
     fn describe_lack(&self, generation: &Generation) -> String {
         let named = |it: &Recipient| format!("{} (key {})", it.organization, it.number);
         let recipients = Vec::from_iter(generation.recipients().map(named)).join(", ");
@@ -179,11 +193,12 @@ impl EncryptionKeys {
 
 impl KeyFile {
     fn key(&mut self) -> Result<Arc<EncryptionKey>, String> {
-        self.content.get_or_insert_with(|| read(&self.path)).clone()
+        self.content.get_or_insert_with(|| read(&self.path, self.passphrase.as_ref())).clone()
     }
 }
 
-/// Writes a key into a directory, which is made if needed, and returns its file. A file that has this key already stays as it is.
+/// Writes a key into a directory, which is made if needed, and returns its file. A file that has this key already stays as it is,
+/// unless it is plain and there is a passphrase.
 ///
 /// # Errors
 /// When the file has another key, or cannot be written.
@@ -192,9 +207,13 @@ pub fn write(
     (number, key): (u32, &EncryptionKey),
     passphrase: Option<&Passphrase>,
 ) -> Result<PathBuf, ConfigError> {
-    let path = directory.join(format!("{FILE_PREFIX}{number}"));
+    let path = file(directory, number);
     match client_key::public(&path) {
-        Ok(found) if found == key.source().public() => {}
+        Ok(found) if found == key.source().public() => {
+            if passphrase.is_some() && !client_key::has_passphrase(&path)? {
+                client_key::set_passphrase(&path, key.source(), passphrase)?;
+            }
+        }
         Ok(_) => {
             return Err(ConfigError::Option(format!(
                 "{} is a key of another organization or of an earlier cluster; move it away first",
@@ -209,7 +228,28 @@ pub fn write(
     Ok(path)
 }
 
-fn read(path: &Path) -> Result<Arc<EncryptionKey>, String> {
-    let key = client_key::read(path, &KeyAccess::default()).map_err(|error| error.to_string())?;
+/// The file of the key with this number.
+pub(super) fn file(directory: &Path, number: u32) -> PathBuf {
+    directory.join(format!("{FILE_PREFIX}{number}"))
+}
+
+/// The files in these directories, each with its number.
+pub(super) fn list(directories: &[PathBuf]) -> impl Iterator<Item = (u32, PathBuf)> {
+    directories.iter().flat_map(fs::read_dir).flatten().flatten().filter_map(|entry| {
+        let number = entry.file_name().to_str()?.strip_prefix(FILE_PREFIX)?.parse().ok()?;
+        Some((number, entry.path()))
+    })
+}
+
+/// Encrypts a plain file. The target of a link is left alone, since other homes may share it.
+fn protect(path: &Path, passphrase: &Passphrase) -> Result<(), ConfigError> {
+    if path.is_symlink() || client_key::has_passphrase(path)? {
+        return Ok(());
+    }
+    client_key::set_passphrase(path, &client_key::read_trying(path, None)?, Some(passphrase))
+}
+
+fn read(path: &Path, passphrase: Option<&Passphrase>) -> Result<Arc<EncryptionKey>, String> {
+    let key = client_key::read_trying(path, passphrase).map_err(|error| error.to_string())?;
     EncryptionKey::new(key).map(Arc::new).ok_or_else(|| format!("{}: {IN_AGENT}", path.display()))
 }

@@ -24,6 +24,7 @@ pub mod encryption_keys;
 pub(crate) mod file_names;
 pub mod first_homes;
 pub mod from_key;
+pub mod home_keys;
 pub mod independence;
 pub mod members_file;
 pub mod node_config;
