@@ -58,6 +58,9 @@ enum Action {
         /// Encrypts the key with a passphrase from the terminal, or from the file that CONCLAVE_PASSPHRASE_FILE names
         #[arg(long)]
         passphrase: bool,
+        /// Takes the passphrase from the first line of this file; the key of a home that has a passphrase always gets that one
+        #[arg(long, value_name = "FILE", conflicts_with = "passphrase")]
+        passphrase_from: Option<PathBuf>,
     },
     /// Lists the sealed prefixes with their recipients and fingerprints
     List,
@@ -84,7 +87,9 @@ impl Sealed {
                 Action::Add(add) => add.run(client, common).await,
                 Action::Remove(remove) => remove.run(client, common).await,
                 Action::Renew(renew) => renew.run(client, common).await,
-                Action::Key { out, passphrase } => hand_out(client, &out, passphrase, common).await,
+                Action::Key { out, passphrase, passphrase_from } => {
+                    hand_out(client, &out, (passphrase, passphrase_from), common).await
+                }
                 Action::Wrap(wrap) => wrap.run(client).await,
                 Action::Open(open) => open.run(client).await,
                 Action::List => list::run(client, common).await,
@@ -100,11 +105,13 @@ impl Sealed {
 async fn hand_out(
     client: &Client,
     out: &Path,
-    encrypts: bool,
+    (encrypts, passphrase_from): (bool, Option<PathBuf>),
     common: &Common,
 ) -> Result<(), Failure> {
     let file = out.join(format!("{}N", encryption_keys::FILE_PREFIX));
-    let passphrase = encrypts.then(|| Passphrase::for_new_key(&file)).transpose()?;
+    let given = passphrase_from.as_deref().map(Passphrase::read_new);
+    let passphrase =
+        given.or_else(|| encrypts.then(|| Passphrase::for_new_key(&file))).transpose()?;
     let _owner = KeepOwner::of(out);
     let HandedOut { files, disputed, .. } =
         client.hand_out(out, passphrase.as_ref()).await.map_err(ask::explain)?;
