@@ -6,8 +6,8 @@ use conclave_consensus::clients::sealing::Keyring;
 use conclave_consensus::execution::governance::extended::Operation;
 use conclave_consensus::execution::kv::HasEntries;
 use conclave_consensus::execution::kv::call::{Entry, Event};
-use conclave_crypto::Digest;
-use conclave_crypto::envelope::{Envelope, Opening, is_marked};
+use conclave_crypto::envelope::{Envelope, Opening, Secret, is_marked};
+use conclave_crypto::{Digest, digest};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -81,6 +81,23 @@ impl Client {
         self.fetch(|keyring, _| keyring.missing_of_any_seal(), self.seal_consistency(), called)
             .await?;
         Ok(self.seal_state().keyring.read().secrets_digest())
+    }
+
+    /// One key for each secret of the seal over this key, the newest last; none if there is no seal. Only the recipients know them,
+    /// so a digest that includes one may be published although it covers sealed values.
+    ///
+    /// # Errors
+    /// As [`Self::check_can_seal`].
+    pub async fn digest_keys(&self, key: &[u8]) -> Result<Vec<Digest>, ClientError> {
+        let called = Instant::now();
+        self.confirm_list(called).await?;
+        // The envelope of a fixed opening depends only on the secret, and nobody publishes this one.
+        let fixed = Opening::new([0; 32], b"digest-key".into());
+        let derive = |secret: &Secret| digest("digest-key", &[&secret.seal(b"", &fixed)]);
+        let all = |keyring: &Keyring| {
+            Ok(keyring.secrets_to_write(key)?.unwrap_or_default().iter().map(derive).collect())
+        };
+        self.with_secrets(&[key], called, all).await
     }
 
     /// Decrypts as much of a result as possible. If the secrets cannot be fetched, a read fails. A write has already taken

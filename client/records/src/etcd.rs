@@ -10,10 +10,6 @@ use serde_json::value::RawValue;
 
 use super::record::{ParsedRecord, Record};
 
-/// The note for a key that had a lease where it came from.
-pub(super) const LOSES_LEASE: &str =
-    "this key had a lease, and is imported without one, so it will never expire";
-
 /// One of etcd's entries. etcd leaves out a value that is empty and a lease that is 0.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -39,16 +35,13 @@ impl Entry<'_> {
     pub(super) fn decode(&self, line: u64) -> Option<ParsedRecord> {
         let decode = |raw: &RawValue| from_base64(&serde_json::from_str::<String>(raw.get()).ok()?);
         let (key, value) = (decode(self.key)?, self.value.map_or(Some(Vec::new()), decode)?);
-        let note = if self.lease.is_some_and(|lease| lease.get().trim_matches('"') != "0") {
-            Some(LOSES_LEASE.to_owned())
-        } else {
-            value.is_empty().then(|| {
-                "this key gets an empty value; a dump made with --keys-only has no values"
-                    .to_owned()
-            })
-        };
+        let is_leased = is_lease(self.lease);
+        let note = (value.is_empty() && !is_leased).then(|| {
+            "this key gets an empty value; a dump made with --keys-only has no values".to_owned()
+        });
         Some(ParsedRecord {
             is_entry: true,
+            is_leased,
             note,
             ..ParsedRecord::new(Record { line, key, value })
         })
@@ -64,4 +57,9 @@ pub(super) fn is_empty_range(text: &[u8]) -> bool {
         _header: IgnoredAny,
     }
     text.trim_ascii_start().starts_with(b"{") && serde_json::from_slice::<Empty>(text).is_ok()
+}
+
+/// Whether this field names a lease. etcd writes 0 for none.
+pub(super) fn is_lease(field: Option<&RawValue>) -> bool {
+    field.is_some_and(|it| !it.get().trim_matches(['"', '0']).is_empty())
 }

@@ -300,7 +300,8 @@ struct JsonRecord<'a> {
     _revision: Option<IgnoredAny>,
     #[serde(rename = "revisions")]
     _revisions: Option<IgnoredAny>,
-    lease: Option<IgnoredAny>,
+    #[serde(borrow)]
+    lease: Option<&'a RawValue>,
     #[serde(rename = "version")]
     _version: Option<IgnoredAny>,
     #[serde(rename = "height")]
@@ -370,9 +371,7 @@ fn key_and_value(line: u64, text: &str, form: Form) -> Result<ParsedRecord, Stri
             shown(text.trim(), 60)
         )),
         Some(decoded) if form != Form::Entries && str::from_utf8(&decoded.record.key).is_ok() => {
-            let note = "the key and the value look like etcd's base64, but are stored as they are written; to have them \
-                        decoded, import the unchanged output of etcdctl";
-            Ok(ParsedRecord { note: Some(note.to_owned()), ..found(line, text)? })
+            Ok(ParsedRecord { is_ambiguous: true, ..found(line, text)? })
         }
         Some(_) | None => found(line, text),
     }
@@ -435,12 +434,11 @@ fn found(line: u64, text: &str) -> Result<ParsedRecord, String> {
     let original =
         parsed.original.filter(|_| is_entry).or_else(|| open_all(opened?, &mut |_| None).ok());
     let value = original.map_or(value, String::into_bytes);
-    let note = parsed.lease.map(|_| etcd::LOSES_LEASE.to_owned());
     Ok(ParsedRecord {
         earlier,
         is_entry,
         is_sealed,
-        note,
+        is_leased: etcd::is_lease(parsed.lease),
         ..ParsedRecord::new(Record { line, key, value })
     })
 }

@@ -78,6 +78,10 @@ pub struct ParsedRecord {
     pub is_entry: bool,
     /// Whether its value must only be stored encrypted: the file says so, or its key lies under a seal.
     pub is_sealed: bool,
+    /// Whether its key had a lease. Such a record is left out, since the key would never expire.
+    pub is_leased: bool,
+    /// Whether it may be an entry of etcd in base64, but was read as it is written.
+    pub is_ambiguous: bool,
     /// A note about the record for the user.
     pub note: Option<String>,
     pub(super) earlier: FirstReleaseForm,
@@ -101,6 +105,8 @@ impl ParsedRecord {
             is_data: true,
             is_entry: false,
             is_sealed: false,
+            is_leased: false,
+            is_ambiguous: false,
             note: None,
             earlier: FirstReleaseForm::Same,
         }

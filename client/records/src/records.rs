@@ -424,7 +424,10 @@ mod tests {
         let read = |text: &str| {
             let found = parsed(text, None).unwrap().remove(0);
             let (_, key, value) = texts(found.record);
-            (format!("{key}={value}"), found.note.is_some())
+            (
+                format!("{key}={value}"),
+                found.note.is_some() || found.is_leased || found.is_ambiguous,
+            )
         };
         for text in [&dump, &pretty, &dump.replace(":2", ":\"2\""), &format!("[{entry}]"), entry] {
             assert_eq!(read(text), ("abc=def".into(), false), "{text}");

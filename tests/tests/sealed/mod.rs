@@ -1,9 +1,11 @@
 //! Sealed prefixes, as owners, recipients and everybody else meet them.
 
 mod disclosures;
+mod imports;
 mod inputs;
 pub(crate) mod leaks;
 mod mistakes;
+mod passphrases;
 mod readers;
 mod recipients;
 mod recovery;

@@ -9,7 +9,7 @@ use conclave_consensus::common::membership::Role;
 use serde_json::{Map, json};
 
 use super::input::{Input, Reading};
-use super::{Import, key_column};
+use super::{Import, key_column, leased_line};
 use crate::cli::common::closed_prefixes::closed_prefixes;
 use crate::cli::common::{Common, STATUS_TIMEOUT, closing, run_blocking};
 use crate::cli::output::{Failure, Format, note, print, print_json};
@@ -51,6 +51,7 @@ impl Import {
             let mut object = Map::new();
             object.insert("records".into(), records.into());
             object.insert("imported".into(), 0.into());
+            object.insert("left_out_leased_keys".into(), samples.leased.into());
             object.insert("key_column".into(), key_column(source));
             object.insert("permissions_checked".into(), unchecked.is_none().into());
             if let Some(key) = first {
@@ -64,8 +65,13 @@ impl Import {
             return print_json(&object.into());
         }
         print(
-            format!("{} records can be imported\n{}", thousands(records), self.key_line(source))
-                .as_bytes(),
+            format!(
+                "{} records can be imported\n{}{}",
+                thousands(records),
+                self.key_line(source),
+                leased_line(samples.leased)
+            )
+            .as_bytes(),
         )?;
         let others = samples.by_seal().filter(|it| Some(*it) != first).map(|it| ("another", it));
         for (which, key) in first.map(|it| ("the first", it)).into_iter().chain(others) {

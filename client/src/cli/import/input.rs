@@ -110,6 +110,7 @@ impl Input {
                 reading.check_not_closed(&found.record)?;
                 samples.add(&found.record.key, &reading.seals);
             }
+            samples.leased += u64::from(found.is_leased);
         }
         if let Some(start) = self.start {
             let mut file = &self.file;
@@ -179,6 +180,11 @@ impl Reading {
     fn next(&self, pass: &mut Pass) -> Option<Result<ParsedRecord, RecordError>> {
         Some(pass.records.read()?.and_then(|mut found| {
             self.check_not_exported(&found.record, pass)?;
+            if found.is_ambiguous && !self.takes_exports {
+                let reason = "the key and the value look like etcd's base64; import the unchanged output of etcdctl to have them \
+                    decoded, or add --as-written";
+                return Err(RecordError::new(found.record.line, reason));
+            }
             let keeps_key = self.keeps_prefix && found.is_entry && self.keeps_key(&found, pass)?;
             let prefix = if keeps_key { &b""[..] } else { &self.prefix };
             self.check_stays_sealed(&mut found, prefix)?;
@@ -297,6 +303,7 @@ fn admit(
         found.is_data = false;
         found.note = Some("the progress key of another import is left out".to_owned());
     }
+    found.is_data &= !found.is_leased;
     found.prefix(prefix);
     let is_sealed = seals.over(&found.record.key).is_some();
     if found.is_data && found.is_sealed && !is_sealed {

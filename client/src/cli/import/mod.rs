@@ -7,6 +7,7 @@ pub mod pipeline;
 pub mod records;
 mod resuming;
 mod samples;
+mod sealed_digest;
 mod sealing;
 #[cfg(test)]
 mod tests;
@@ -90,7 +91,7 @@ pub(super) struct Import {
     /// Appends #2, #3 … to a key that appeared earlier in the file
     #[arg(long)]
     number_repeats: bool,
-    /// Stores the rows as they are written, even if they look like those of `conclave export`
+    /// Stores the rows as they are written, even if they look like those of `conclave export`, or like etcd's base64
     #[arg(long)]
     as_written: bool,
     /// The file's layout [default: by its name, or else by its first line]
@@ -119,6 +120,8 @@ pub(super) struct Import {
 pub(in crate::cli) struct Finished {
     /// Records of the file that were in the ledger before.
     skipped: u64,
+    /// Later records that were left out for their lease.
+    leased: u64,
     pub(in crate::cli) imported: Imported,
     key_source: Option<KeySource>,
 }
@@ -159,21 +162,23 @@ impl Import {
         let started = Instant::now();
         let imported = self.import(&client, |advice| common.if_interrupted(advice)).await;
         close(&client).await;
-        let Finished { skipped, imported, key_source } = imported?;
+        let Finished { skipped, leased, imported, key_source } = imported?;
         if imported.transactions > 0 {
             common.written(imported.height);
         }
         let elapsed = started.elapsed();
         match common.format(Format::Simple) {
             Format::Simple | Format::Table => {
-                let text =
-                    summary(skipped, imported, elapsed) + &self.key_line(key_source.as_ref());
+                let text = summary(skipped, imported, elapsed)
+                    + &self.key_line(key_source.as_ref())
+                    + &leased_line(leased);
                 print(text.as_bytes())?;
             }
             Format::Json => print_json(&json!({
                 "records": skipped + imported.records,
                 "imported": imported.records,
                 "skipped": skipped,
+                "left_out_leased_keys": leased,
                 "transactions": imported.transactions,
                 "height": imported.height,
                 "key_column": key_column(key_source.as_ref()),
@@ -221,16 +226,17 @@ impl Import {
         }
         let meter = Meter::new(input.length());
         let (mixed, key_source) = (Arc::clone(&reading.mixed), Arc::clone(&reading.key_source));
-        let finished = |imported| Finished {
+        let finished = |(imported, leased)| Finished {
             skipped: start.records,
+            leased,
             imported,
             key_source: key_source.get().cloned(),
         };
         let mut records = input.stream(reading, meter.bytes());
-        let progress = skip(&mut records, &start, &self.file).await?;
+        let (progress, sealed) = skip((client, &sender), &mut records, &start, &self.file).await?;
         let first = records.recv().await;
         if first.is_none() && start.finished {
-            return Ok(finished(Imported::default()));
+            return Ok(finished((Imported::default(), 0)));
         }
         let shape = Shape {
             records_max: usize::from(self.batch),
@@ -245,12 +251,13 @@ impl Import {
             |stopped| failure(&self.file, &checkpoint, &stopped, mixed.load(Ordering::Relaxed));
         let is_noted = self.resume || held.as_ref().is_none_or(|held| *held == start.encode());
         let mut pipeline = Pipeline::new(submit, checkpoint.key.clone(), shape, held, progress);
+        pipeline.sealed = sealed;
         if !is_noted {
             pipeline.start_over().await.map_err(failed)?;
         }
         begun(checkpoint.how_to_go_on());
         let show = |imported: Imported| meter.show(start.records + imported.records);
-        let imported = write(pipeline, first, records, show).await.map_err(failed)?;
+        let imported = write(pipeline, &sender, first, records, show).await.map_err(failed)?;
         meter.finish();
         if checkpoint.temporary {
             // All records are written. A key that cannot be deleted takes a few bytes and does no harm.
@@ -339,25 +346,37 @@ async fn open_checked(file: PathBuf, reading: Reading) -> Result<(Input, Samples
     .await
 }
 
-/// Passes all records to the pipeline, `first` and those that follow it.
+/// Passes all records to the pipeline, `first` and those that follow it. Also returns the number of those with a lease.
 async fn write<F, A>(
     mut pipeline: Pipeline<F>,
+    sender: &Sender,
     first: Option<Result<ParsedRecord, RecordError>>,
     mut records: mpsc::Receiver<Result<ParsedRecord, RecordError>>,
     show: impl Fn(Imported),
-) -> Result<Imported, Stopped>
+) -> Result<(Imported, u64), Stopped>
 where
     F: Fn(Transaction) -> A,
     A: Future<Output = Result<Committed, ClientError>> + Send + 'static,
 {
-    let mut next = first;
+    let (mut next, mut leased) = (first, 0);
     while let Some(record) = next {
-        match record {
-            Ok(record) => pipeline.take(record).await?,
-            Err(error) => {
+        let prepare = async {
+            let found = record?;
+            let line = found.record.line;
+            let failed = |error| Stopped::Transaction { first: line, last: line, error };
+            Ok::<_, Stopped>((sender.seal_of(&found).await.map_err(failed)?, found))
+        };
+        match prepare.await {
+            Ok((seal, found)) => {
+                leased += u64::from(found.is_leased);
+                pipeline
+                    .take_under(seal.as_ref().map(|(seal, keys)| (*seal, &keys[..])), found)
+                    .await?;
+            }
+            Err(stopped) => {
                 // The records before this one are still written.
                 pipeline.finish(false).await?;
-                return Err(Stopped::Record(error));
+                return Err(stopped);
             }
         }
         show(pipeline.imported());
@@ -372,7 +391,7 @@ where
             },
         };
     }
-    pipeline.finish(true).await
+    Ok((pipeline.finish(true).await?, leased))
 }
 
 fn failure(file: &Path, checkpoint: &Checkpoint, stopped: &Stopped, mixed: bool) -> Failure {
@@ -417,6 +436,17 @@ fn failure(file: &Path, checkpoint: &Checkpoint, stopped: &Stopped, mixed: bool)
 /// The field `key_column` of the JSON output.
 fn key_column(source: Option<&KeySource>) -> Value {
     source.map(|(KeySource::Column(name) | KeySource::Field(name))| name.as_str()).into()
+}
+
+/// The line of a summary that counts the records with a lease, if there are any.
+fn leased_line(leased: u64) -> String {
+    if leased == 0 {
+        return String::new();
+    }
+    format!(
+        "left out: {} with a lease, which would never expire; to import such a record, remove its field \"lease\"\n",
+        thousands(leased)
+    )
 }
 
 fn summary(skipped: u64, imported: Imported, elapsed: Duration) -> String {

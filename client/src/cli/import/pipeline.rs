@@ -24,13 +24,15 @@ use std::collections::VecDeque;
 use std::future::Future;
 use tokio::task::JoinHandle;
 
+use super::sealed_digest::{Keyed, SealedDigest};
+
 /// The value of the progress key. It is JSON, so that `get` shows it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Progress {
     /// The number of records from the start of the file that are imported.
     pub records: u64,
-    /// A digest chained over the keys and plain values of those records, by which a later import recognizes the file.
+    /// A digest of those records, by which a later import recognizes the file. It confirms no guess of a sealed value.
     pub digest: Digest,
     /// Whether those are all records of the file.
     pub finished: bool,
@@ -57,6 +59,7 @@ impl Progress {
     }
 
     /// As [`Self::after`]. A sealed value is left out, because anybody could confirm a guess of it by the digest.
+    /// A [`SealedDigest`] covers it instead.
     pub(super) fn after_found(
         &self,
         ParsedRecord { record, is_sealed, .. }: &ParsedRecord,
@@ -181,7 +184,9 @@ pub struct Pipeline<F> {
     shape: Shape,
     /// The value of the progress key after all runs that were sent so far.
     held: Option<Vec<u8>>,
+    /// Its digest lacks the sealed values.
     progress: Progress,
+    pub(super) sealed: SealedDigest,
     puts: Vec<Operation>,
     bytes: usize,
     lines: (u64, u64),
@@ -208,6 +213,7 @@ where
             shape,
             held,
             progress,
+            sealed: SealedDigest::default(),
             puts: Vec::new(),
             bytes: 0,
             lines: (0, 0),
@@ -238,12 +244,24 @@ where
 
     /// As [`Self::push`]; a record without data is counted and not written.
     pub(super) async fn take(&mut self, found: ParsedRecord) -> Result<(), Stopped> {
+        self.take_under(None, found).await
+    }
+
+    /// As [`Self::take`], for a record that may be written under a seal.
+    pub(super) async fn take_under(
+        &mut self,
+        seal: Option<Keyed<'_>>,
+        found: ParsedRecord,
+    ) -> Result<(), Stopped> {
         let bytes = found.record.key.len() + found.stored_bytes() + RECORD_OVERHEAD;
         if !self.puts.is_empty() && self.bytes + bytes > self.shape.bytes_max {
             self.send(false).await?;
         }
         self.progress = self.progress.after_found(&found);
         let ParsedRecord { record, is_data, .. } = found;
+        if let Some(seal) = seal {
+            self.sealed.add(seal, &record.value);
+        }
         if !is_data {
             return Ok(());
         }
@@ -286,7 +304,8 @@ where
 
     async fn send(&mut self, finished: bool) -> Result<(), Stopped> {
         self.progress.finished = finished;
-        let after = self.progress.encode();
+        let digest = self.sealed.publish(self.progress.digest);
+        let after = Progress { digest, ..self.progress }.encode();
         let before = self.held.replace(after.clone());
         let puts = std::mem::take(&mut self.puts);
         let records = puts.len() as u64;

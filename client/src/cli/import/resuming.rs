@@ -2,7 +2,11 @@
 
 use conclave_client_lib::client::Client;
 use conclave_client_lib::text::thousands;
-use conclave_records::{ParsedRecord, RecordError};
+use conclave_consensus::clients::frames::page_wire::PageQuery;
+use conclave_consensus::execution::kv::call::{Entry, KeyRange, Range};
+use conclave_crypto::{Digest, digest};
+use conclave_records::{ParsedRecord, Record, RecordError};
+use std::collections::HashMap;
 use std::io::Write as _;
 use std::path::Path;
 use tokio::sync::mpsc;
@@ -10,6 +14,8 @@ use tokio::sync::mpsc;
 use super::Import;
 use super::input::PROGRESS;
 use super::pipeline::Progress;
+use super::sealed_digest::SealedDigest;
+use super::sealing::Sender;
 use crate::cli::output::{Failure, printable};
 
 /// The name of the progress key that all imports from standard input shared in earlier releases. The names for pipes
@@ -22,6 +28,9 @@ const UNFINISHED_MAX: usize = 5;
 /// The most progress keys of pipes that are searched for unfinished imports. Each import from a pipe that was continued
 /// leaves one.
 const PIPES_MAX: u32 = 10_000;
+
+/// The most sealed values that `--resume` can compare with the ledger's. Each takes 64 bytes of memory.
+const COMPARED_MAX: usize = 1_000_000;
 
 /// The progress key of one import.
 #[derive(Debug, PartialEq, Eq)]
@@ -137,24 +146,37 @@ pub(super) fn piped_name() -> String {
     format!("{SHARED_NAME}-{:08x}", rand::random::<u32>())
 }
 
-/// Skips the records that are in the ledger already and checks that they are the same. Returns the progress after them.
+/// Skips the records that are in the ledger already and checks that they are the same. Returns the progress after them, and the
+/// sealed values among them.
 pub(super) async fn skip(
+    (client, sender): (&Client, &Sender),
     records: &mut mpsc::Receiver<Result<ParsedRecord, RecordError>>,
     start: &Progress,
     file: &Path,
-) -> Result<Progress, Failure> {
+) -> Result<(Progress, SealedDigest), Failure> {
     let (mut reached, mut earlier) = (Progress::start(), Progress::start());
+    let (mut sealed, mut values) = (SealedDigest::default(), HashMap::new());
     while reached.records < start.records {
         let Some(found) = records.recv().await else { break };
         let found =
             found.map_err(|error| Failure::invalid(format!("{}: {error}", file.display())))?;
         reached = reached.after_found(&found);
         earlier = earlier.after(&found.as_read_earlier());
+        if let Some((seal, keys)) = sender.seal_of(&found).await? {
+            let Record { key, value, .. } = &found.record;
+            sealed.add((seal, &keys), value);
+            if values.len() <= COMPARED_MAX {
+                values.insert(fingerprint(key), fingerprint(value));
+            }
+        }
     }
-    let same =
-        |progress: &Progress| (progress.records, progress.digest) == (start.records, start.digest);
-    if same(&reached) || same(&earlier) {
-        return Ok(reached);
+    // Up to release 0.8 the digest left sealed values out, so only the ledger tells whether they are the same.
+    let is_same = reached.records == start.records
+        && (sealed.matches(reached.digest, start.digest)
+            || earlier.digest == start.digest
+            || (reached.digest == start.digest && are_stored(client, &sealed, values).await?));
+    if is_same {
+        return Ok((reached, sealed));
     }
     Err(Failure::invalid(format!(
         "the first {} records of {} are not those that were imported before; without --resume the import \
@@ -162,4 +184,31 @@ pub(super) async fn skip(
         thousands(start.records),
         file.display()
     )))
+}
+
+/// Whether the ledger has all these values, each given by the fingerprints of its key and itself.
+async fn are_stored(
+    client: &Client,
+    sealed: &SealedDigest,
+    mut values: HashMap<Digest, Digest>,
+) -> Result<bool, Failure> {
+    if values.len() > COMPARED_MAX {
+        return Ok(false);
+    }
+    for seal in sealed.seals() {
+        let mut pages =
+            client.pages(PageQuery::first(&Range::new(KeyRange::prefix(seal.as_bytes()))));
+        while let Some(paged) = pages.next().await? {
+            for Entry { key, value, .. } in paged.page.entries.iter().map(|it| &it.entry) {
+                if values.remove(&fingerprint(key)).is_some_and(|it| it != fingerprint(value)) {
+                    return Ok(false);
+                }
+            }
+        }
+    }
+    Ok(values.is_empty())
+}
+
+fn fingerprint(bytes: &[u8]) -> Digest {
+    digest("import-compared", &[bytes])
 }

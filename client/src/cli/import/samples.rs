@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 #[derive(Debug, Default)]
 pub(super) struct Samples {
     pub(super) records: u64,
+    /// The number of records that are left out for their lease.
+    pub(super) leased: u64,
     pub(super) first: Option<Vec<u8>>,
     /// The first key under each seal, and the first under none.
     by_seal: BTreeMap<Option<String>, Vec<u8>>,

@@ -1,13 +1,15 @@
 //! Encrypts the transactions of an import.
 //!
-//! The import's progress digest is public, so it leaves out the values under the seals that the import knows. Exactly those
+//! The import's progress digest is public, so it hides the values under the seals that the import knows. Exactly those
 //! values are encrypted, and a write under a prefix that was sealed later fails.
 
 use conclave_client_lib::client::{Client, Committed};
 use conclave_client_lib::error::ClientError;
-use conclave_client_lib::sealing::Seals;
+use conclave_client_lib::sealing::{Seal, Seals};
 use conclave_consensus::execution::kv::{HasValues as _, OperationResult, Target, Transaction};
-use std::collections::VecDeque;
+use conclave_crypto::Digest;
+use conclave_records::ParsedRecord;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use tokio::sync::Mutex;
 
@@ -27,6 +29,8 @@ pub(super) struct Sender {
     /// The last values of the progress key, each with the bytes that are stored for it. If that key is sealed, a transaction has to
     /// compare it with the very envelope that its predecessor writes.
     stored: Mutex<VecDeque<(Vec<u8>, Vec<u8>)>>,
+    /// The digest keys of each seal. They are read again after each transaction, since a recipient may have been removed.
+    digest_keys: parking_lot::Mutex<BTreeMap<String, Arc<[Digest]>>>,
 }
 
 impl Sender {
@@ -42,6 +46,7 @@ impl Sender {
             seals,
             progress_key,
             stored: Mutex::default(),
+            digest_keys: parking_lot::Mutex::default(),
         }
     }
 
@@ -56,11 +61,30 @@ impl Sender {
         Ok(Some(plain))
     }
 
+    /// The prefix and the digest keys of the seal under which this record is written, if any.
+    pub(super) async fn seal_of(
+        &self,
+        found: &ParsedRecord,
+    ) -> Result<Option<(&str, Arc<[Digest]>)>, ClientError> {
+        let seal = self.seals.over(&found.record.key).filter(|_| found.is_data);
+        let Some(Seal { prefix, .. }) = seal else { return Ok(None) };
+        if let Some(keys) = self.digest_keys.lock().get(prefix) {
+            return Ok(Some((prefix, Arc::clone(keys))));
+        }
+        let keys = Arc::<[Digest]>::from(self.client.digest_keys(prefix.as_bytes()).await?);
+        if keys.is_empty() {
+            return Err(ClientError::Invalid(format!("{prefix:?} is no longer sealed")));
+        }
+        self.digest_keys.lock().insert(prefix.clone(), Arc::clone(&keys));
+        Ok(Some((prefix, keys)))
+    }
+
     /// Runs a transaction of the pipeline.
     pub(super) async fn send(
         &self,
         mut transaction: Transaction,
     ) -> Result<Committed, ClientError> {
+        self.digest_keys.lock().clear();
         for compare in &mut transaction.compares {
             if let Target::Value(value) = &mut compare.target {
                 *value = self.stored_progress(value).await?;
