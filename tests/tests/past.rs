@@ -257,6 +257,29 @@ fn old_sealed_values_are_opened_only_for_their_readers() {
 }
 
 #[test]
+fn an_envelope_outside_all_seals_is_a_plain_value_in_the_past_too() {
+    let cluster = sealed::start(Setup::default());
+    let script = "client 0 put deals/7 410; client 0 export deals/ --layout jsonl --out - | jq -r .value_base64 | base64 -d >envelope
+        at=block:$(client 2 put t/copy -w json <envelope | jq .height); client 2 del t/copy
+        client 0 get t/copy --at $at --out got; cmp got envelope
+        client 0 export t/ --at $at --decrypt --out undo.jsonl; client 2 import undo.jsonl
+        client 0 get t/copy --out again; cmp again envelope";
+    sh(&cluster, script).succeeds();
+    for line in ["history t/ --prefix -w json", "get t/ --prefix --at now --keys-only -w json"] {
+        let text = printed(&cluster, &format!("client 0 {line}"));
+        assert!(!text.contains("\"sealed\""), "{text}");
+    }
+    let Some(postgres) = Postgres::start() else { return };
+    for (option, table) in [("", "t"), ("--history", "t_history")] {
+        printed(
+            &cluster,
+            &format!("client 0 mirror t/ {option} --no-follow --to '{}'", postgres.url()),
+        );
+        assert_eq!(postgres.sql(&format!("SELECT count(incomplete) FROM {table}")), "0");
+    }
+}
+
+#[test]
 fn http_pages_through_one_state_and_decodes_events() {
     let cluster = crate::invoices::start(Setup::default());
     let register = crate::invoices::drafts(0..5, 1 << 50);

@@ -5,13 +5,16 @@ use conclave_consensus::clients::sealing::inputs::{
     Wrapped, disclosure_of, envelopes_in, open_all, value_of,
 };
 use conclave_consensus::clients::sealing::{Keyring, Outgoing};
+use conclave_consensus::common::types::Sequence;
+use conclave_consensus::execution::governance::{Operation, Reply};
 use conclave_crypto::envelope::Opening;
 use serde::de::IgnoredAny;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use crate::client::Client;
 use crate::error::ClientError;
+use crate::governing::GovernError;
 use crate::screening::check_unopened;
 
 /// The most envelopes that an error names.
@@ -154,6 +157,28 @@ impl Client {
     /// As [`Self::open_json`].
     pub async fn disclose_json(&self, json: &str) -> Result<String, ClientError> {
         self.open_envelopes(json, |_, opening| disclosure_of(opening)).await
+    }
+
+    /// The prefix of each deployed application, with the block of its first deployment. The application has stored every later
+    /// value there, whereas any writer may have put an envelope into an earlier one.
+    ///
+    /// # Errors
+    /// As [`Self::govern`].
+    pub async fn first_deployments(&self) -> Result<BTreeMap<String, Sequence>, GovernError> {
+        let ask = async |read| self.inquire_as(self.seal_consistency(), &read).await;
+        let unexpected = || ClientError::unreadable("a result that does not match the request");
+        let Reply::Applications(listed) = ask(Operation::ListApplications).await?.reply else {
+            return Err(unexpected().into());
+        };
+        let mut found = BTreeMap::new();
+        for (name, deployment) in listed.0 {
+            let Reply::DeployRuns(runs) = ask(Operation::ListDeployRuns(name)).await?.reply else {
+                return Err(unexpected().into());
+            };
+            let first = runs.iter().find(|run| run.succeeded);
+            found.extend(first.map(|run| (deployment.prefix, run.position.height)));
+        }
+        Ok(found)
     }
 
     async fn open_envelopes(

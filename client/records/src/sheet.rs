@@ -3,7 +3,8 @@
 use conclave_client_lib::text::to_base64;
 use conclave_consensus::clients::json_fields::{self, Lists};
 use serde_json::value::RawValue;
-use std::collections::HashMap;
+use std::borrow::Cow;
+use std::collections::{HashMap, HashSet};
 use std::convert::identity;
 use std::fs::File;
 use std::io::{self, Seek as _, Write};
@@ -57,12 +58,28 @@ pub struct Columns {
     places: HashMap<String, usize>,
     /// The number of objects with a field that has no cell. The column `value` has each of them whole.
     pub irregular: u64,
+    /// The only fields that get a column. Without them, the first fields do.
+    chosen: Option<HashSet<String>>,
+    /// The number of fields that have found all columns taken.
+    crowded_out: u64,
+}
+
+/// Chooses the columns for values that may have too many fields. The narrowest values come first, so that a wide one takes no
+/// column from the others, wherever its key sorts.
+#[derive(Debug)]
+pub struct ColumnChoice {
+    /// For each chosen field, the number of fields of the narrowest value that has it.
+    widths: HashMap<String, usize>,
+    /// The fields of all values up to this width fit together.
+    width_max: usize,
 }
 
 /// A CSV file in the making. Its header is known only after the last row, so the rows wait in another file.
 #[derive(Debug)]
 pub struct Sheet {
     rows: csv::Writer<File>,
+    /// The rows as they were pushed, in case the columns have to be chosen again.
+    pushed: csv::Writer<File>,
     last: &'static [&'static str],
     /// Its columns, apart from `key` and the last ones.
     pub columns: Columns,
@@ -72,6 +89,39 @@ pub struct Sheet {
     pub unsummed: u64,
     /// The number of rows that lack something of their value.
     pub incomplete: u64,
+}
+
+impl Default for ColumnChoice {
+    fn default() -> Self {
+        Self { widths: HashMap::new(), width_max: COLUMNS_MAX }
+    }
+}
+
+impl ColumnChoice {
+    /// Takes the fields of a value into account.
+    pub fn add(&mut self, value: &[u8]) {
+        let (json, mut names) = (json_text(value), HashSet::new());
+        let Some(object) = as_object(&json) else { return };
+        visit_fields(object, &mut |name, _| {
+            if name.len() <= NAME_BYTES_MAX && names.len() <= self.width_max {
+                names.insert(name.to_owned());
+            }
+        });
+        let width = names.len();
+        for name in names.into_iter().filter(|_| width <= self.width_max) {
+            self.widths.entry(name).and_modify(|it| *it = width.min(*it)).or_insert(width);
+        }
+        while self.widths.len() > COLUMNS_MAX {
+            self.width_max -= 1;
+            self.widths.retain(|_, width| *width <= self.width_max);
+        }
+    }
+
+    /// Empty columns, which take only the chosen fields.
+    #[must_use]
+    pub fn columns(self) -> Columns {
+        Columns { chosen: Some(self.widths.into_keys().collect()), ..Columns::default() }
+    }
 }
 
 impl Columns {
@@ -88,18 +138,19 @@ impl Columns {
 
     /// `string` makes the cell of a field that is a string.
     fn place(&mut self, value: &[u8], string: fn(String) -> String) -> Vec<Option<String>> {
-        let json = str::from_utf8(value).map(without_lone_surrogates).unwrap_or_default();
-        let object =
-            serde_json::from_str::<&RawValue>(&json).ok().filter(|it| it.get().starts_with('{'));
+        let json = json_text(value);
+        let object = as_object(&json);
         let (mut cells, mut fits) = (Vec::new(), object.is_some() && json.as_bytes() == value);
         if let Some(object) = object {
-            json_fields::visit(object, Lists::Whole, &mut |path, field| {
-                let is_taken = [&["", "key", VALUE, DECRYPTED, INCOMPLETE], PRESENT, HISTORY]
-                    .iter()
-                    .any(|names| names.contains(&path));
-                let name = if is_taken { &format!("{VALUE}.{path}") } else { path };
-                let has_column = self.places.contains_key(name)
-                    || (self.names.len() < COLUMNS_MAX && name.len() <= NAME_BYTES_MAX);
+            visit_fields(object, &mut |name, field| {
+                let is_free = match &self.chosen {
+                    _ if self.places.contains_key(name) => true,
+                    Some(chosen) => chosen.contains(name),
+                    None => self.names.len() < COLUMNS_MAX,
+                };
+                let is_short = name.len() <= NAME_BYTES_MAX;
+                self.crowded_out += u64::from(is_short && !is_free);
+                let has_column = is_short && is_free;
                 // An object without fields is visited whole.
                 fits &= has_column
                     && !std::ptr::eq(field, object)
@@ -126,21 +177,57 @@ impl Columns {
 }
 
 impl Sheet {
-    /// A sheet that has these columns after the fields, and whose rows wait in this empty file.
+    /// A sheet that has these columns after the fields, and whose rows wait in these empty files.
     #[must_use]
-    pub fn new(spool: File, last: &'static [&'static str]) -> Self {
-        Self {
-            last,
-            rows: csv::WriterBuilder::new().flexible(true).from_writer(spool),
-            columns: Columns::default(),
-            cut: 0,
-            unsummed: 0,
-            incomplete: 0,
-        }
+    pub fn new(spools: [File; 2], last: &'static [&'static str]) -> Self {
+        let [rows, pushed] =
+            spools.map(|it| csv::WriterBuilder::new().flexible(true).from_writer(it));
+        Self { last, rows, pushed, columns: Columns::default(), cut: 0, unsummed: 0, incomplete: 0 }
     }
 
     /// Appends the row of a key. `flaw` says what its value lacks, if anything, and `last` has a cell for each last column.
     pub fn push(
+        &mut self,
+        (key, value): (&[u8], Option<&[u8]>),
+        is_decrypted: bool,
+        flaw: Option<&str>,
+        last: Vec<String>,
+    ) -> io::Result<()> {
+        let flags = [value.is_some(), is_decrypted].map(u8::from);
+        let first = [&flags, value.unwrap_or_default(), key, flaw.unwrap_or_default().as_bytes()];
+        self.pushed.write_record(first.into_iter().chain(last.iter().map(String::as_bytes)))?;
+        self.lay_out((key, value), is_decrypted, flaw, last)
+    }
+
+    /// After the last row, chooses the columns again if a field has found them all taken. Returns whether several keys still
+    /// have such a field.
+    pub fn settle(&mut self) -> io::Result<bool> {
+        if self.columns.crowded_out == 0 {
+            return Ok(false);
+        }
+        let mut choice = ColumnChoice::default();
+        for row in read_back(&mut self.pushed)? {
+            choice.add(&row?[1]);
+        }
+        self.rows.flush()?;
+        self.rows.get_ref().set_len(0)?;
+        self.rows.get_ref().rewind()?;
+        (self.columns, self.cut, self.unsummed, self.incomplete) = (choice.columns(), 0, 0, 0);
+        let (mut spoiled, mut are_several) = (None, false);
+        for row in read_back(&mut self.pushed)? {
+            let (row, crowded_out) = (row?, self.columns.crowded_out);
+            let (key, value) = (&row[2], Some(&row[1]).filter(|_| row[0][0] == 1));
+            let flaw = str::from_utf8(&row[3]).ok().filter(|it| !it.is_empty());
+            let last = row.iter().skip(4).map(text).collect();
+            self.lay_out((key, value), row[0][1] == 1, flaw, last)?;
+            if self.columns.crowded_out > crowded_out {
+                are_several |= spoiled.get_or_insert_with(|| key.to_vec()) != key;
+            }
+        }
+        Ok(are_several)
+    }
+
+    fn lay_out(
         &mut self,
         (key, value): (&[u8], Option<&[u8]>),
         is_decrypted: bool,
@@ -179,9 +266,7 @@ impl Sheet {
     }
 
     /// Writes the whole file.
-    pub fn finish(self, out: &mut dyn Write) -> io::Result<()> {
-        let mut spool = self.rows.into_inner().map_err(csv::IntoInnerError::into_error)?;
-        spool.rewind()?;
+    pub fn finish(mut self, out: &mut dyn Write) -> io::Result<()> {
         // Without the byte-order mark, spreadsheets guess the encoding. They also split an unquoted text at a semicolon.
         out.write_all("\u{feff}".as_bytes())?;
         let mut csv = csv::WriterBuilder::new()
@@ -193,12 +278,7 @@ impl Sheet {
             ["key"].into_iter().chain(names).chain(self.last.iter().copied()).map(inert),
         );
         csv.write_record(&header).map_err(io_error)?;
-        for row in csv::ReaderBuilder::new()
-            .has_headers(false)
-            .flexible(true)
-            .from_reader(spool)
-            .byte_records()
-        {
+        for row in read_back(&mut self.rows)? {
             let row = row?;
             let empty = repeat_n(&[][..], header.len() - row.len());
             csv.write_record(
@@ -217,6 +297,37 @@ impl Sheet {
 #[must_use]
 pub fn text(bytes: &[u8]) -> String {
     str::from_utf8(bytes).map_or_else(|_| format!("base64:{}", to_base64(bytes)), str::to_owned)
+}
+
+/// The records that were written to a spool.
+fn read_back(spool: &mut csv::Writer<File>) -> io::Result<csv::ByteRecordsIntoIter<File>> {
+    spool.flush()?;
+    let mut file = spool.get_ref().try_clone()?;
+    file.rewind()?;
+    Ok(csv::ReaderBuilder::new()
+        .has_headers(false)
+        .flexible(true)
+        .from_reader(file)
+        .into_byte_records())
+}
+
+fn json_text(value: &[u8]) -> Cow<'_, str> {
+    str::from_utf8(value).map(without_lone_surrogates).unwrap_or_default()
+}
+
+fn as_object(json: &str) -> Option<&RawValue> {
+    serde_json::from_str::<&RawValue>(json).ok().filter(|it| it.get().starts_with('{'))
+}
+
+/// Visits the fields of an object, each with the name of its column.
+fn visit_fields<'a>(object: &'a RawValue, on_field: &mut dyn FnMut(&str, &'a RawValue)) {
+    json_fields::visit(object, Lists::Whole, &mut |path, field| {
+        let is_taken = [&["", "key", VALUE, DECRYPTED, INCOMPLETE], PRESENT, HISTORY]
+            .iter()
+            .any(|names| names.contains(&path));
+        let name = if is_taken { &format!("{VALUE}.{path}") } else { path };
+        on_field(name, field);
+    });
 }
 
 /// Makes a cell inert and short enough. Returns whether it was cut.
@@ -364,6 +475,23 @@ mod tests {
             serde_json::Value::from_iter((0..1000).map(|it| (it.to_string(), it))).to_string();
         assert_eq!(columns.cells(wide.as_bytes())[4], wide);
         assert_eq!((columns.names().len(), columns.irregular), (COLUMNS_MAX, 2));
+    }
+
+    #[test]
+    fn a_wide_value_takes_no_column_from_narrower_ones_in_any_order() {
+        let wide = serde_json::Value::from_iter((0..COLUMNS_MAX).map(|it| (it.to_string(), it)));
+        let wide = wide.to_string();
+        let mut values = [wide.as_str(), r#"{"0":1,"a":2}"#, r#"{"b":3}"#];
+        for _ in 0..values.len() {
+            values.rotate_left(1);
+            let mut choice = ColumnChoice::default();
+            values.iter().for_each(|it| choice.add(it.as_bytes()));
+            let mut columns = choice.columns();
+            values.iter().for_each(|it| drop(columns.cells(it.as_bytes())));
+            let mut names = columns.names().to_vec();
+            names.sort();
+            assert_eq!((names.join(" ").as_str(), columns.irregular), ("0 a b value", 1));
+        }
     }
 
     #[test]

@@ -37,6 +37,12 @@ pub(crate) struct Export {
     /// Reads the past from this observer alone, and trusts its reply
     #[arg(long, value_name = "ID", requires = "at", conflicts_with = "archive")]
     observer: Option<u16>,
+    /// Also writes the keys with a lease to JSON lines; `import` skips them
+    #[arg(long)]
+    with_leased: bool,
+    /// Writes a sheet even if the fields of several keys do not fit into its columns
+    #[arg(long)]
+    allow_incomplete: bool,
     #[command(flatten)]
     past: PastOptions,
     #[command(flatten)]
@@ -45,7 +51,9 @@ pub(crate) struct Export {
 
 impl Export {
     pub(crate) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
-        let destination = Destination::new(&self.out, self.layout)?;
+        let mut destination =
+            Destination::new(&self.out, self.layout)?.allowing_incomplete(self.allow_incomplete);
+        destination.options.with_leased = self.with_leased;
         let (summary, when) = match self.past.needing(self.at)? {
             Some(at) => self.past_state(common, &destination, at).await?,
             None => self.revision(common, &destination).await?,
@@ -53,7 +61,7 @@ impl Export {
         let count = summary["count"].as_u64().unwrap_or_default();
         if common.format(Format::Simple) == Format::Json && !destination.is_standard_output() {
             print_json(&summary)?;
-        } else if count == 0 {
+        } else if count == 0 && summary["left_out_leased_keys"] == 0 {
             warn(&format!("no key has this prefix at {when}"));
         } else {
             note(&format!("keys exported at {when}: {}", thousands(count)));
@@ -72,15 +80,13 @@ impl Export {
             self.prefix.as_encoded_bytes().to_vec(),
             self.decryption.clone(),
         );
-        let (meter, directory) = (Meter::new(0), destination.directory());
-        let fill =
-            Spool::fill(&source, self.rev.map(Revision), destination.layout, &directory, |count| {
-                meter.show(count)
-            });
+        let meter = Meter::new(0);
+        let fill = Spool::fill(&source, self.rev.map(Revision), &destination.options, |count| {
+            meter.show(count)
+        });
         let (spool, revision) = closing(&source.client, fill).await?;
         meter.finish();
-        let summary =
-            json!({"count": spool.count, "revision": revision.0, "incomplete": spool.incomplete()});
+        let summary = json!({"count": spool.count, "revision": revision.0, "incomplete": spool.incomplete(), "left_out_leased_keys": spool.leased});
         destination.write(spool, Some(&source)).await?;
         Ok((summary, format!("revision {revision}")))
     }

@@ -1,6 +1,6 @@
 //! Mirrors between real clusters and a real PostgreSQL.
 
-use super::{SECRETS, write_odd};
+use super::{DECRYPT, SECRETS, write_odd};
 use crate::sealed::{self, sh};
 use conclave_tests::hosts::Network;
 use conclave_tests::postgres::Postgres;
@@ -25,9 +25,14 @@ fn once(cluster: &Cluster, postgres: &Postgres, words: &str) -> Outcome {
 #[track_caller]
 fn rows(cluster: &Cluster, postgres: &Postgres, table: &str) -> usize {
     let export = |revision: &str| {
-        sh(cluster, &format!("client 0 export {table}/ --rev {revision} --layout jsonl --out -"))
-            .succeeds()
-            .stdout
+        sh(
+            cluster,
+            &format!(
+                "client 0 export {table}/ --rev {revision} --with-leased --layout jsonl --out -"
+            ),
+        )
+        .succeeds()
+        .stdout
     };
     postgres.compare(table, export).expect("an equal table")
 }
@@ -139,11 +144,14 @@ fn a_table_has_plaintexts_only_while_its_mirror_is_asked_to_decrypt() {
     let cluster = sealed::start(Setup::default());
     once(&cluster, &postgres, "'' --table t --decrypt").succeeds();
     sh(&cluster, SECRETS).succeeds();
-    for (option, expected) in
-        [("--decrypt", "31415926|27182818"), ("", "|5"), ("--decrypt", "31415926|27182818")]
-    {
+    for (option, expected) in [
+        (DECRYPT, "31415926|27182818"),
+        ("", "|5"),
+        (DECRYPT, "31415926|27182818"),
+        ("--decrypt", "31415926|"),
+    ] {
         let said = once(&cluster, &postgres, &format!("'' --table t {option}")).succeeds().stderr;
-        assert_eq!(said.contains("stay sealed"), option.is_empty(), "{said}");
+        assert_eq!(said.contains("stay sealed"), option != DECRYPT, "{said}");
         assert_eq!(
             postgres.sql(
                 "SELECT sum((value->'price')::int), sum((value#>'{bid,$opened}')::int) FROM t"
@@ -159,7 +167,7 @@ fn a_mirror_decrypts_its_sealed_rows_once_it_gets_a_key_or_becomes_a_recipient()
     let cluster = sealed::start(Setup::default());
     sh(&cluster, SECRETS).succeeds();
     let line = format!(
-        "conclave --home net/client2 mirror '' --table t --decrypt --to '{}' 2>&1",
+        "conclave --home net/client2 mirror '' --table t {DECRYPT} --to '{}' 2>&1",
         postgres.url()
     );
     let mirror = Shell::new(cluster.scratch(""), "").spawn(&line, cluster.scratch("mirror.log"));
@@ -176,7 +184,7 @@ fn a_mirror_decrypts_its_sealed_rows_once_it_gets_a_key_or_becomes_a_recipient()
         sh(
             &cluster,
             &format!(
-                "client 2 mirror '' --table t --decrypt --no-follow --to '{}'",
+                "client 2 mirror '' --table t {DECRYPT} --only-seal own/ --no-follow --to '{}'",
                 postgres.url()
             ),
         )

@@ -1,5 +1,6 @@
 //! `conclave export` and `conclave mirror`.
 
+mod applications;
 mod export;
 mod history;
 mod mirror;
@@ -46,6 +47,9 @@ fn write_odd(cluster: &Cluster) -> usize {
     sh(cluster, "client 0 import odd.jsonl").succeeds();
     lines.len()
 }
+
+/// Opens all of [`SECRETS`], whose input lies outside its seal.
+const DECRYPT: &str = "--decrypt --only-seal deals/";
 
 /// Writes a sealed value, a sealed input, and a plaintext that its writer has made up.
 const SECRETS: &str = r#"client 0 put deals/1 '{"price":31415926}'

@@ -1,5 +1,6 @@
 //! A rival writes awkward values beside the amounts, and other programs sum the copies.
 
+use super::DECRYPT;
 use crate::sealed::{self, sh};
 use conclave_tests::postgres::Postgres;
 use conclave_tests::{Cluster, Setup, skipped};
@@ -84,7 +85,7 @@ fn postgresql_has_the_sum_of_the_ledger() {
     let Some(postgres) = Postgres::start() else { return };
     let cluster = sealed::start(Setup::default());
     let sum = write_rows(&cluster);
-    for option in ["", "--decrypt"] {
+    for option in ["", DECRYPT] {
         let mirror =
             format!("client 0 mirror rows/ --no-follow --to '{}' {option}", postgres.url());
         sh(&cluster, &mirror).succeeds().says(&["a field was replaced"]);
@@ -106,7 +107,7 @@ fn libreoffice_has_the_sum_of_the_ledger_and_no_other_formula() {
     }
     let sum = write_rows(&cluster);
     let convert = format!(
-        r#"client 0 export rows/ --decrypt --out rows.csv; printf '=ROUND(100*SUM(B2:B{}))\r\n' >>rows.csv
+        r#"client 0 export rows/ {DECRYPT} --out rows.csv; printf '=ROUND(100*SUM(B2:B{}))\r\n' >>rows.csv
         soffice -env:UserInstallation=file://$PWD/office --headless --infilter=CSV:44,34,76,1,,1033,false,false --convert-to fods rows.csv >&2
         grep -o 'table:formula=[^>]*' rows.fods"#,
         ROWS + 1

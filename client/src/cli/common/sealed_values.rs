@@ -1,10 +1,13 @@
 //! How commands show the values of sealed prefixes.
 
+use conclave_client_lib::ClientError;
 use conclave_client_lib::client::Client;
-use conclave_client_lib::sealing::Protection;
+use conclave_client_lib::sealing::{Protection, Wrapped};
 use conclave_client_lib::text::insert_bytes;
 use conclave_consensus::clients::sealing::inputs::{OPENED, envelopes_in, has_opened};
 use conclave_consensus::execution::kv::HasEntries;
+use conclave_consensus::execution::kv::call::Entry;
+use conclave_crypto::envelope::Envelope;
 use serde_json::{Map, Value};
 
 /// The text in place of a value that the client cannot decrypt.
@@ -13,6 +16,34 @@ pub(crate) const HIDDEN: &str = "(sealed)";
 /// A value as text shows it.
 pub(crate) fn visible(value: &[u8], protection: Protection) -> &[u8] {
     if protection == Protection::Unreadable { HIDDEN.as_bytes() } else { value }
+}
+
+/// Decrypts the stored values whose key `is_wanted`, and returns the protection of each. An envelope outside all seals is a plain
+/// value, and so is one from before its seal, as far as the entry has a revision.
+pub(crate) async fn open_values(
+    client: &Client,
+    entries: &mut [Entry],
+    is_wanted: impl Fn(&[u8]) -> bool,
+) -> Result<Vec<Protection>, ClientError> {
+    let is_envelope = |entry: &Entry| Envelope::parse(&entry.value).is_some();
+    let is_sealed = |entry: &Entry| {
+        let revision = Some(entry.mod_revision).filter(|it| it.0 > 0);
+        client.protection(&entry.key, &entry.value, revision) == Protection::Unreadable
+    };
+    // The list of seals has to be newer than the values.
+    if entries.iter().any(|it| is_envelope(it) && !is_sealed(it)) {
+        client.seals().await?;
+    }
+    let stored = |it| if is_sealed(it) { Protection::Unreadable } else { Protection::Plain };
+    let mut protections = Vec::from_iter(entries.iter().map(stored));
+    let places = (0..entries.len())
+        .filter(|at| protections[*at] == Protection::Unreadable && is_wanted(&entries[*at].key));
+    let (places, mut opened): (Vec<_>, Vec<_>) = places.map(|at| (at, entries[at].clone())).unzip();
+    client.open_values(&mut opened[..]).await?;
+    for (at, entry) in places.into_iter().zip(opened).filter(|(_, it)| !is_envelope(it)) {
+        (entries[at], protections[at]) = (entry, Protection::Readable);
+    }
+    Ok(protections)
 }
 
 /// Replaces each value of a result by what text shows of it.
@@ -59,8 +90,18 @@ pub(crate) fn mark(client: &Client, json: &mut Value, entries: &mut (impl HasEnt
     });
 }
 
-/// A value for people, in which each sealed input that the client can decrypt has its plaintext in place of its ciphertext.
+/// An application's reply or event for people, in which each sealed input that the client can decrypt has its plaintext in place
+/// of its ciphertext.
 pub(crate) async fn with_inputs_opened(client: &Client, value: Vec<u8>) -> Vec<u8> {
+    with_inputs_opened_if(client, value, |_| true).await
+}
+
+/// As [`with_inputs_opened`], for a value in which only some inputs belong.
+pub(crate) async fn with_inputs_opened_if(
+    client: &Client,
+    value: Vec<u8>,
+    belongs: impl Fn(&Wrapped) -> bool,
+) -> Vec<u8> {
     let envelopes = envelopes_in(&value);
     // Opening also removes a plaintext that the writer has made up.
     let Some(json) =
@@ -68,7 +109,9 @@ pub(crate) async fn with_inputs_opened(client: &Client, value: Vec<u8>) -> Vec<u
     else {
         return value;
     };
-    let Ok(opened) = client.open_json(json).await else { return value };
+    let Ok(opened) = client.open_json_if(json, |input, _| belongs(input)).await else {
+        return value;
+    };
     let field = format!(r#","{OPENED}":"#);
     let without_ciphertext = |part: &str| {
         let (labels, ciphertext) = part.strip_suffix(&field)?.rsplit_once(r#","sealed":""#)?;

@@ -1,5 +1,6 @@
 //! The file or stream to which a copy goes.
 
+use conclave_client_lib::text::thousands;
 use conclave_config::files::{directory_of, sync_parent};
 use conclave_config::program::streams::{is_standard_output, takes_standard_output};
 use conclave_records::Layout;
@@ -9,7 +10,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::source::{Decryption, Source};
-use super::spool::Spool;
+use super::spool::{Spool, SpoolOptions};
 use crate::cli::common::run_blocking;
 use crate::cli::output::{Failure, note, warn};
 
@@ -18,19 +19,21 @@ pub(crate) struct Destination {
     path: PathBuf,
     /// The file to create or replace; `None` for a stream.
     file: Option<PathBuf>,
-    pub(crate) layout: Layout,
+    pub(crate) options: SpoolOptions,
 }
 
 impl Destination {
     pub(crate) fn new(path: &Path, layout: Option<Layout>) -> Result<Self, Failure> {
         let layout = layout.map_or_else(|| layout_of(path), Ok)?;
         let file = regular_file(path).map_err(|error| Failure::file("write", path, &error))?;
-        Ok(Self { path: path.to_owned(), file, layout })
+        let directory = file.as_ref().map_or_else(std::env::temp_dir, |it| directory_of(it).into());
+        let options = SpoolOptions { layout, directory, ..SpoolOptions::sheet() };
+        Ok(Self { path: path.to_owned(), file, options })
     }
 
-    /// The directory in which the rows wait.
-    pub(crate) fn directory(&self) -> PathBuf {
-        self.file.as_ref().map_or_else(std::env::temp_dir, |it| directory_of(it).into())
+    pub(crate) fn allowing_incomplete(mut self, is_allowed: bool) -> Self {
+        self.options.allows_incomplete = is_allowed;
+        self
     }
 
     pub(crate) fn is_standard_output(&self) -> bool {
@@ -40,12 +43,18 @@ impl Destination {
     /// Writes the copy, and then what its reader should know. `source` has decrypted it, if anything has.
     pub(crate) async fn write(&self, spool: Spool, source: Option<&Source>) -> Result<(), Failure> {
         let decryption = source.map_or_else(Decryption::default, |it| it.decryption.clone());
-        let remarks = spool.remarks(&decryption);
+        let (remarks, leased) = (spool.remarks(&decryption), spool.leased);
         match &self.file {
             Some(file) => replace(file, spool, decryption.decrypt).await?,
             None => stream(self.path.clone(), spool).await?,
         }
         remarks.iter().for_each(|remark| warn(remark));
+        if leased > 0 {
+            note(&format!(
+                "keys with a lease that are left out, unless you add --with-leased: {}",
+                thousands(leased)
+            ));
+        }
         source.and_then(Source::opened_seals).iter().for_each(|seals| note(seals));
         Ok(())
     }

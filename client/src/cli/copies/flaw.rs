@@ -7,15 +7,17 @@ pub(crate) enum Flaw {
     MalformedJson,
     UnfitInput,
     ReplacedField,
+    PastedInput,
     SealedInput,
 }
 
 impl Flaw {
-    pub(crate) const ALL: [Self; 5] = [
+    pub(crate) const ALL: [Self; 6] = [
         Self::SealedValue,
         Self::MalformedJson,
         Self::UnfitInput,
         Self::ReplacedField,
+        Self::PastedInput,
         Self::SealedInput,
     ];
 
@@ -32,6 +34,7 @@ impl Flaw {
             Self::MalformedJson => "malformed JSON",
             Self::UnfitInput => "unfit input",
             Self::ReplacedField => "replaced field",
+            Self::PastedInput => "pasted input",
             Self::SealedInput => "sealed input",
         }
     }

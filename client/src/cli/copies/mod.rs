@@ -2,5 +2,6 @@
 
 pub(super) mod destination;
 pub(super) mod flaw;
+pub(super) mod provenance;
 pub(super) mod source;
 pub(super) mod spool;

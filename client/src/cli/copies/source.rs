@@ -3,29 +3,30 @@
 use clap::Args;
 use conclave_client_lib::client::Client;
 use conclave_client_lib::listing::Pages;
-use conclave_client_lib::sealing::Wrapped;
+use conclave_client_lib::sealing::{Protection, Wrapped};
 use conclave_client_lib::text::shown;
 use conclave_client_lib::{ClientError, ErrorKind};
 use conclave_consensus::clients::frames::page_wire::PageQuery;
 use conclave_consensus::clients::sealing::inputs::{envelopes_in, has_opened};
 use conclave_consensus::execution::kv::call::{Entry, KeyRange, Range, Revision};
 use conclave_crypto::Digest;
-use conclave_crypto::envelope::is_marked;
 use conclave_records::jsonb::without_lone_surrogates;
 use parking_lot::Mutex;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use super::flaw::Flaw;
+use super::provenance::{Provenance, Written};
+use crate::cli::common::sealed_values;
 use crate::cli::output::Failure;
 
 /// The options that say what a copy decrypts.
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct Decryption {
-    /// Decrypts the sealed values and inputs that this home can read, and names their seals
+    /// Decrypts the sealed values that this home can read, and the inputs that lie under their own seal or that an application has stored
     #[arg(long)]
     pub(crate) decrypt: bool,
-    /// Decrypts only under the seals that begin with this prefix; may be repeated
+    /// Decrypts only under the seals that begin with this prefix; a seal's whole prefix also opens its inputs where clients have pasted them; may be repeated
     #[arg(long, value_name = "PREFIX", requires = "decrypt")]
     pub(crate) only_seal: Vec<String>,
 }
@@ -37,13 +38,16 @@ pub(crate) struct Source {
     pub(crate) prefix: Vec<u8>,
     pub(crate) decryption: Decryption,
     opener: Client,
+    provenance: Provenance,
     /// The seals from which the copy has a plaintext.
     opened: Mutex<BTreeSet<String>>,
 }
 
-/// What decryption has made of the sealed inputs in a value.
+/// What decryption has made of a value, and of the sealed inputs in it.
 #[derive(Clone, Default)]
 pub(crate) struct Inputs {
+    /// That of the value itself.
+    pub(crate) protection: Protection,
     /// The value as its writer has spelled it, if that had to be rewritten.
     pub(crate) original: Option<String>,
     pub(crate) has_plaintext: bool,
@@ -61,6 +65,7 @@ impl Decryption {
         match flaw {
             Flaw::SealedValue => format!("values that stay sealed, since {why}"),
             Flaw::SealedInput => format!("rows with inputs that stay sealed, since {why}"),
+            Flaw::PastedInput => "rows with inputs that stay sealed, since a client has pasted them outside their seal and --only-seal does not name it".to_owned(),
             Flaw::UnfitInput => {
                 "rows with inputs that stay sealed, since jsonb cannot hold their plaintext"
                     .to_owned()
@@ -74,7 +79,14 @@ impl Decryption {
 impl Source {
     pub(crate) fn new(client: &Client, prefix: Vec<u8>, decryption: Decryption) -> Self {
         let (client, opener) = (client.clone().with_envelopes(), client.clone());
-        Self { client, prefix, decryption, opener, opened: Mutex::default() }
+        Self {
+            client,
+            prefix,
+            decryption,
+            opener,
+            provenance: Provenance::default(),
+            opened: Mutex::default(),
+        }
     }
 
     /// The client that decrypts all that it can.
@@ -108,7 +120,7 @@ impl Source {
         Ok(())
     }
 
-    /// Names the seals that were opened so far. A partner may have planted an envelope of a seal that it cannot read itself.
+    /// Names the seals that were opened so far.
     pub(crate) fn opened_seals(&self) -> Option<String> {
         let names = Vec::from_iter(self.opened.lock().iter().map(|it| shown(it, 200)));
         (!names.is_empty())
@@ -132,46 +144,56 @@ impl Source {
         }))
     }
 
-    /// Decrypts the values and the inputs in them, as far as the user has asked. An input stays sealed unless its plaintext `fits`.
+    /// Decrypts the values and the inputs in them, as far as the user has asked. `written` has an item for each entry. An input
+    /// stays sealed unless its plaintext `fits`.
     pub(crate) async fn open(
         &self,
         entries: &mut [Entry],
+        written: &[Written],
         fits: fn(&str) -> bool,
     ) -> Result<Vec<Inputs>, ClientError> {
-        let mut inputs = vec![Inputs::default(); entries.len()];
-        if !self.decryption.decrypt {
-            return Ok(inputs);
+        assert_eq!(entries.len(), written.len());
+        self.provenance.expire();
+        let is_wanted = |key: &[u8]| self.decryption.decrypt && self.may_open(key);
+        let protections = sealed_values::open_values(&self.opener, entries, is_wanted).await?;
+        let mut all = Vec::with_capacity(entries.len());
+        for ((entry, written), protection) in entries.iter_mut().zip(written).zip(protections) {
+            if protection == Protection::Readable {
+                self.note_opened(&entry.key).await?;
+            }
+            let inputs = if self.decryption.decrypt {
+                self.open_inputs(entry, *written, fits).await?
+            } else {
+                Inputs::default()
+            };
+            all.push(Inputs { protection, ..inputs });
         }
-        let is_wanted = |it: &&mut Entry| is_marked(&it.value) && self.may_open(&it.key);
-        let mut sealed = Vec::from_iter(entries.iter_mut().filter(is_wanted));
-        let mut opened = Vec::from_iter(sealed.iter().map(|it| Entry::clone(it)));
-        self.opener.open_values(&mut opened[..]).await?;
-        for (entry, opened) in sealed.iter_mut().zip(opened).filter(|(_, it)| !is_marked(&it.value))
-        {
-            self.note_opened(&opened.key).await?;
-            **entry = opened;
-        }
-        for (entry, inputs) in entries.iter_mut().zip(&mut inputs) {
-            *inputs = self.open_inputs(&mut entry.value, fits).await?;
-        }
-        Ok(inputs)
+        Ok(all)
     }
 
     async fn open_inputs(
         &self,
-        value: &mut Vec<u8>,
+        Entry { key, value, .. }: &mut Entry,
+        written: Written,
         fits: fn(&str) -> bool,
     ) -> Result<Inputs, ClientError> {
         let json = str::from_utf8(value).map(without_lone_surrogates).unwrap_or_default();
-        let count = envelopes_in(json.as_bytes()).len();
+        let envelopes = envelopes_in(json.as_bytes());
         // Opening also removes a plaintext that the writer has made up.
         let has_claim = has_opened(&json);
-        if count == 0 && !has_claim {
+        if envelopes.is_empty() && !has_claim {
             return Ok(Inputs::default());
         }
-        let (mut labels, mut is_unfit) = (Vec::new(), false);
+        let belonging = self.provenance.belonging(&self.client, (key, written), &envelopes).await?;
+        let seals = self.client.announced_list().await?;
+        let (mut labels, mut is_unfit, mut is_pasted) = (Vec::new(), false, false);
         let is_wanted = |envelope: &Wrapped, plaintext: &str| {
-            let (is_allowed, fits) = (self.may_open(envelope.prefix.as_bytes()), fits(plaintext));
+            let label = envelope.prefix.as_bytes();
+            let is_named =
+                seals.over(label).is_some_and(|it| self.decryption.only_seal.contains(&it.prefix));
+            let belongs = is_named || belonging.includes(envelope);
+            is_pasted |= self.may_open(label) && !belongs;
+            let (is_allowed, fits) = (self.may_open(label) && belongs, fits(plaintext));
             is_unfit |= is_allowed && !fits;
             labels.extend((is_allowed && fits).then(|| envelope.prefix.clone()));
             is_allowed && fits
@@ -183,7 +205,8 @@ impl Source {
         let flaws = [
             is_unfit.then_some(Flaw::UnfitInput),
             (has_claim || matches!(json, Cow::Owned(_))).then_some(Flaw::ReplacedField),
-            (labels.len() < count).then_some(Flaw::SealedInput),
+            is_pasted.then_some(Flaw::PastedInput),
+            (labels.len() < envelopes.len()).then_some(Flaw::SealedInput),
         ];
         let original = String::from_utf8(std::mem::replace(value, opened.into_bytes())).ok();
         let original = original.filter(|it| it.as_bytes() != *value);
@@ -194,6 +217,7 @@ impl Source {
             original,
             has_plaintext: !labels.is_empty(),
             flaw: flaws.into_iter().flatten().next(),
+            ..Inputs::default()
         })
     }
 

@@ -4,7 +4,7 @@ use conclave_client_lib::CallFailure;
 use conclave_client_lib::sealing::Protection;
 use conclave_client_lib::text::thousands;
 use conclave_config::ExitCode;
-use conclave_consensus::execution::kv::call::{CallError, Entry, Revision};
+use conclave_consensus::execution::kv::call::{CallError, Entry, LeaseId, Revision};
 use conclave_records::Layout;
 use conclave_records::sheet::{CELL_BYTES_MAX, COLUMNS_MAX, PRESENT, Sheet};
 use serde::de::IgnoredAny;
@@ -12,22 +12,39 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufWriter, Seek as _, Write};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use super::flaw::Flaw;
+use super::provenance::Written;
 use super::source::{Decryption, Inputs, Source};
-use crate::cli::common::sealed_values;
+use crate::cli::common::closed_prefixes::closed_prefixes;
+use crate::cli::common::{run_blocking, sealed_values};
 use crate::cli::import::is_progress;
 use crate::cli::output::Failure;
 
 /// LibreOffice and Excel load no more rows below the header.
 const SHEET_ROWS_MAX: u64 = (1 << 20) - 1;
 
+/// The form of a copy, and the directory in which its rows wait.
+#[derive(Clone)]
+pub(crate) struct SpoolOptions {
+    pub(crate) layout: Layout,
+    pub(crate) directory: PathBuf,
+    /// Whether JSON lines have the keys with a lease. A sheet always has them, since it is never imported.
+    pub(crate) with_leased: bool,
+    /// Whether a sheet may lack columns for several keys.
+    pub(crate) allows_incomplete: bool,
+}
+
 /// The rows of a copy.
 pub(crate) struct Spool {
     rows: Rows,
-    directory: PathBuf,
+    options: SpoolOptions,
     pub(crate) count: u64,
+    /// The number of keys that are left out for their lease.
+    pub(crate) leased: u64,
+    /// The prefixes of applications, once a key with a lease has come.
+    closed: Option<Vec<String>>,
     /// The number of rows with each flaw.
     flaws: BTreeMap<Flaw, u64>,
 }
@@ -37,7 +54,6 @@ pub(crate) struct Copied<'a> {
     pub(crate) key: &'a [u8],
     /// `None` for a delete.
     pub(crate) value: Option<&'a [u8]>,
-    pub(crate) protection: Protection,
     pub(crate) inputs: &'a Inputs,
 }
 
@@ -46,58 +62,102 @@ enum Rows {
     Lines(BufWriter<File>),
 }
 
+impl SpoolOptions {
+    /// CSV, whose rows wait in the system's temporary directory.
+    pub(crate) fn sheet() -> Self {
+        let (layout, directory) = (Layout::Csv, std::env::temp_dir());
+        Self { layout, directory, with_leased: false, allows_incomplete: false }
+    }
+
+    fn failed(&self, error: &io::Error) -> Failure {
+        Failure::file("write into", &self.directory, error)
+    }
+}
+
 impl Spool {
-    /// An empty file in `directory`. As CSV, it has these columns after the fields.
+    /// An empty copy. As CSV, it has these columns after the fields.
     pub(crate) fn new(
-        layout: Layout,
+        options: &SpoolOptions,
         last: &'static [&'static str],
-        directory: &Path,
     ) -> Result<Self, Failure> {
-        let file = tempfile::tempfile_in(directory)
-            .map_err(|it| Failure::file("write into", directory, &it))?;
-        let rows = if layout == Layout::Csv {
-            Rows::Csv(Box::new(Sheet::new(file, last)))
+        let file = || tempfile::tempfile_in(&options.directory).map_err(|it| options.failed(&it));
+        let rows = if options.layout == Layout::Csv {
+            Rows::Csv(Box::new(Sheet::new([file()?, file()?], last)))
         } else {
-            Rows::Lines(BufWriter::new(file))
+            Rows::Lines(BufWriter::new(file()?))
         };
-        Ok(Self { rows, directory: directory.to_owned(), count: 0, flaws: BTreeMap::new() })
+        let (options, flaws) = (options.clone(), BTreeMap::new());
+        Ok(Self { rows, options, count: 0, leased: 0, closed: None, flaws })
     }
 
     /// Reads all keys as of one revision, and returns it too. `progress` gets their number so far.
     pub(crate) async fn fill(
         source: &Source,
         revision: Option<Revision>,
-        layout: Layout,
-        directory: &Path,
+        options: &SpoolOptions,
         progress: impl Fn(u64),
     ) -> Result<(Self, Revision), Failure> {
-        let mut spool = Self::new(layout, PRESENT, directory)?;
+        let mut spool = Self::new(options, PRESENT)?;
         source.check_keys().await?;
         let mut pages = source.pages(revision);
         let first = pages.next().await?.expect("even an empty range has a page");
-        // The list tells sealed values from those that only look so, and has to be newer than they are.
-        source.client.seals().await?;
         let (revision, mut next) = (first.revision, Some(first));
         while let Some(paged) = next {
-            let (mut entries, heights): (Vec<_>, Vec<_>) =
-                paged.page.entries.into_iter().map(|it| (it.entry, it.mod_height)).unzip();
-            let inputs = source.open(&mut entries, |_| true).await?;
+            let (mut entries, mut heights) = (Vec::new(), Vec::new());
+            for row in paged.page.entries {
+                if row.entry.lease.is_none()
+                    || spool.takes_leased(Some(source), &row.entry.key).await?
+                {
+                    entries.push(row.entry);
+                    heights.push(row.mod_height);
+                }
+            }
+            let written = Vec::from_iter(heights.iter().copied().map(Written::InBlock));
+            let inputs = source.open(&mut entries, &written, |_| true).await?;
             for ((entry, height), inputs) in entries.iter().zip(heights).zip(&inputs) {
-                let Entry { key, value, version, mod_revision, .. } = entry;
-                let protection = source.client.protection(key, value, Some(*mod_revision));
+                let Entry { key, value, version, mod_revision, lease, .. } = entry;
                 // By `mod_revision`, which `get` prints too, `import` knows that the key has its prefix already.
                 let fields = || json!({"version": version, "revision": mod_revision.0, "mod_revision": height.0});
                 let cells = || vec![version.to_string(), mod_revision.to_string()];
-                spool.push(
-                    Copied { key, value: Some(value), protection, inputs },
-                    cells,
-                    fields,
-                )?;
+                spool.push(Copied { key, value: Some(value), inputs }, *lease, cells, fields)?;
             }
             progress(spool.count);
             next = pages.next().await.map_err(overtaken)?;
         }
-        Ok((spool, revision))
+        Ok((spool.settle().await?, revision))
+    }
+
+    /// Whether the copy takes this key, which has a lease. If not, it counts the key as left out.
+    pub(crate) async fn takes_leased(
+        &mut self,
+        source: Option<&Source>,
+        key: &[u8],
+    ) -> Result<bool, Failure> {
+        if self.options.with_leased || self.options.layout == Layout::Csv {
+            return Ok(true);
+        }
+        if let (Some(source), None) = (source, &self.closed) {
+            self.closed = Some(closed_prefixes(&source.client).await?);
+        }
+        // The end of a lease does not remove a key that has come to belong to an application.
+        let is_taken = self.closed.iter().flatten().any(|it| key.starts_with(it.as_bytes()));
+        self.leased += u64::from(!is_taken);
+        Ok(is_taken)
+    }
+
+    /// Chooses the columns of a sheet after its last row. One key may be too wide for them, which spoils only its own rows.
+    pub(crate) async fn settle(mut self) -> Result<Self, Failure> {
+        run_blocking(move || {
+            let Rows::Csv(sheet) = &mut self.rows else { return Ok(self) };
+            let spoils_several = sheet.settle().map_err(|it| self.options.failed(&it))?;
+            if spoils_several && !self.options.allows_incomplete {
+                return Err(Failure::new(ExitCode::Error, format!(
+                    "the fields of several keys do not fit into {COLUMNS_MAX} columns; export fewer keys or a .jsonl file, or leave those fields in the column value with --allow-incomplete"
+                )));
+            }
+            Ok(self)
+        })
+        .await
     }
 
     /// Warnings for the reader of the export.
@@ -141,12 +201,14 @@ impl Spool {
     /// Appends a row, which has `cells` in its last columns or else the `fields` of an object.
     pub(crate) fn push(
         &mut self,
-        Copied { key, value, protection, inputs }: Copied<'_>,
+        Copied { key, value, inputs }: Copied<'_>,
+        lease: Option<LeaseId>,
         cells: impl FnOnce() -> Vec<String>,
         fields: impl FnOnce() -> Value,
     ) -> Result<(), Failure> {
         // This mark keeps `import` from publishing the plaintext.
-        let protection = if inputs.has_plaintext { Protection::Readable } else { protection };
+        let protection =
+            if inputs.has_plaintext { Protection::Readable } else { inputs.protection };
         let mut flaw =
             (protection == Protection::Unreadable).then_some(Flaw::SealedValue).or(inputs.flaw);
         let written = match &mut self.rows {
@@ -170,6 +232,7 @@ impl Spool {
             Rows::Lines(lines) => {
                 let mut line = sealed_values::object(key, value, protection, fields());
                 line.extend(inputs.original.clone().map(|it| ("original".to_owned(), it.into())));
+                line.extend(lease.map(|it| ("lease".to_owned(), it.to_string().into())));
                 serde_json::to_writer(&mut *lines, &line)
                     .map_err(io::Error::from)
                     .and_then(|()| lines.write_all(b"\n"))
@@ -179,7 +242,7 @@ impl Spool {
         if let Some(flaw) = flaw {
             *self.flaws.entry(flaw).or_default() += 1;
         }
-        written.map_err(|error| Failure::file("write into", &self.directory, &error))
+        written.map_err(|error| self.options.failed(&error))
     }
 }
 

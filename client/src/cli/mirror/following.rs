@@ -17,6 +17,7 @@ use super::error::Error;
 use super::row::Row;
 use super::table::{Progress, Table};
 use crate::cli::copies::flaw::Flaw;
+use crate::cli::copies::provenance::Written;
 use crate::cli::copies::source::Source;
 use crate::cli::import::meter::Meter;
 use crate::cli::output::{Failure, note, warn};
@@ -128,7 +129,12 @@ impl<'a> Follower<'a> {
         let mut next = pages.next().await?;
         while let Some(paged) = next {
             count += paged.page.entries.len() as u64;
-            let entries = paged.page.entries.into_iter().map(|it| it.entry).collect();
+            let entries = paged
+                .page
+                .entries
+                .into_iter()
+                .map(|it| (it.entry, Written::InBlock(it.mod_height)))
+                .collect();
             (next, _) = tokio::try_join!(async { Ok(pages.next().await?) }, self.put(entries))?;
             meter.show(count);
         }
@@ -148,9 +154,10 @@ impl<'a> Follower<'a> {
         while let Some(pages) = &mut pages
             && let Some(paged) = pages.next().await?
         {
-            let entries = paged.page.entries.into_iter().map(|it| it.entry);
-            let sealed = Vec::from_iter(entries.filter(|it| has_envelope(&it.value)));
-            self.table.uncount(&Vec::from_iter(sealed.iter().map(|it| &it.key[..]))).await?;
+            let sealed = paged.page.entries.into_iter().filter(|it| has_envelope(&it.entry.value));
+            let sealed =
+                Vec::from_iter(sealed.map(|it| (it.entry, Written::InBlock(it.mod_height))));
+            self.table.uncount(&Vec::from_iter(sealed.iter().map(|(it, _)| &it.key[..]))).await?;
             self.put(sealed).await?;
         }
         self.commit(revision, secrets).await
@@ -174,7 +181,11 @@ impl<'a> Follower<'a> {
                         .collect(),
                 )
                 .await?;
-            self.put(changes.into_values().flatten().collect()).await
+            let written = |entry: Entry| {
+                let revision = entry.mod_revision;
+                (entry, Written::AtRevision(revision))
+            };
+            self.put(changes.into_values().flatten().map(written).collect()).await
         };
         let known = Progress { revision, ..self.tip };
         let ((tip, continues), flaws) =
@@ -200,8 +211,9 @@ impl<'a> Follower<'a> {
     }
 
     /// Returns the flaws that the rows have.
-    async fn put(&self, mut entries: Vec<Entry>) -> Result<BTreeSet<Flaw>, Error> {
-        let inputs = self.source.open(&mut entries, jsonb::fits).await?;
+    async fn put(&self, rows: Vec<(Entry, Written)>) -> Result<BTreeSet<Flaw>, Error> {
+        let (mut entries, written): (Vec<_>, Vec<_>) = rows.into_iter().unzip();
+        let inputs = self.source.open(&mut entries, &written, jsonb::fits).await?;
         let rows =
             Vec::from_iter(entries.iter().zip(&inputs).map(|(entry, it)| Row::new(entry, it)));
         self.table.put(&rows).await?;

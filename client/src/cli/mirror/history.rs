@@ -18,7 +18,7 @@ use super::history_table::{HistoryTable, Progress};
 use crate::cli::copies::source::{Decryption, Source};
 use crate::cli::import::meter::Meter;
 use crate::cli::output::{Failure, note, warn};
-use crate::cli::past::{Line, Opener, full_block_warning};
+use crate::cli::past::{Line, Opener, check_complete, full_block_warning};
 
 /// The time between two looks at the ledger.
 const PACE: Duration = Duration::from_millis(500);
@@ -28,6 +28,8 @@ pub(super) struct Historian<'a> {
     table: HistoryTable<'a>,
     /// The warnings and notes that it has printed.
     said: BTreeSet<String>,
+    /// Whether it goes on past a block that may lack deletes.
+    pub(super) allows_incomplete: bool,
 }
 
 impl<'a> Historian<'a> {
@@ -92,7 +94,7 @@ impl<'a> Historian<'a> {
                     .await?;
             }
         }
-        Ok(Self { source, table, said: BTreeSet::new() })
+        Ok(Self { source, table, said: BTreeSet::new(), allows_incomplete: false })
     }
 
     /// Returns the last block once the table has all that was written before this call.
@@ -193,6 +195,9 @@ impl<'a> Historian<'a> {
             }
             rest = page.next.and_then(|next| selection.rest(&next));
             let full_blocks = Vec::from_iter(page.full_votes.iter().map(|vote| vote.height));
+            if tip.is_some() {
+                check_complete(&full_blocks, self.allows_incomplete).map_err(Error::Fatal)?;
+            }
             let lines =
                 Line::of(page.changes, true, Opener::Copy(self.source, jsonb::fits)).await?;
             self.table.begin().await?;

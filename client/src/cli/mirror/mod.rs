@@ -64,6 +64,12 @@ pub(crate) struct Mirror {
     observer: Option<u16>,
     #[command(flatten)]
     decryption: Decryption,
+    /// Sends decrypted rows to another machine even if its certificate is not verified
+    #[arg(long, requires = "decrypt")]
+    allow_unverified_server: bool,
+    /// Goes on past a full block, which may not list all keys whose lease ended in it
+    #[arg(long, requires = "history")]
+    allow_incomplete: bool,
     /// Reads all keys or changes again, also if the ledger went back
     #[arg(long)]
     reload: bool,
@@ -85,6 +91,9 @@ impl Mirror {
     pub(crate) fn run(self, common: &Common) -> Result<ExitCode, Failure> {
         let settings =
             Settings::new(&self.to, |name| std::env::var(name).ok()).map_err(Failure::invalid)?;
+        if self.decryption.decrypt && !self.allow_unverified_server {
+            settings.check_verified().map_err(Failure::invalid)?;
+        }
         let name = self
             .table
             .clone()
@@ -148,6 +157,7 @@ impl Mirror {
                 self.reload,
             )
             .await?;
+            historian.allows_incomplete = self.allow_incomplete;
             // A reload that is interrupted goes on where it was.
             (attempts.has_started, self.reload) = (true, false);
             let height = historian.catch_up().await?;

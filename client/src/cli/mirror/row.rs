@@ -1,7 +1,7 @@
 //! Chooses the columns that hold a value.
 
+use conclave_client_lib::sealing::Protection;
 use conclave_consensus::execution::kv::call::Entry;
-use conclave_crypto::envelope::is_marked;
 use conclave_records::jsonb;
 use std::borrow::Cow;
 
@@ -32,7 +32,7 @@ impl<'a> Row<'a> {
                 inputs.flaw.filter(|it| *it == Flaw::ReplacedField)
             }
             Some(_) => Some(Flaw::ReplacedField),
-            None if is_marked(value) => Some(Flaw::SealedValue),
+            None if inputs.protection == Protection::Unreadable => Some(Flaw::SealedValue),
             None if text.is_some_and(|it| jsonb::fitted(it).is_some()) => Some(Flaw::ReplacedField),
             None => Flaw::of_text(value),
         };

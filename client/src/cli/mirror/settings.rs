@@ -7,6 +7,7 @@ use conclave_system::shell::make_private;
 use percent_encoding::percent_decode_str;
 use std::collections::BTreeMap;
 use std::fs;
+use std::net::IpAddr;
 use std::path::Path;
 
 use crate::cli::output::warn;
@@ -160,6 +161,30 @@ impl Settings {
             server
         };
         Ok((0..count).map(server).collect())
+    }
+
+    /// Checks that nobody on the network can pose as one of the servers.
+    pub(super) fn check_verified(&self) -> Result<(), String> {
+        let is_verified = match self.ssl_mode() {
+            "verify-ca" | "verify-full" => true,
+            "require" => self.get("sslrootcert").is_some(),
+            _ => false,
+        };
+        let servers = self.servers()?;
+        let Some(server) = servers.iter().find(|it| !is_verified && !it.is_local()) else {
+            return Ok(());
+        };
+        Err(format!(
+            "decrypted rows go only to a verified server, and {} is not; set sslmode=verify-full, or accept the risk with --allow-unverified-server",
+            server.place()
+        ))
+    }
+
+    /// Whether this one server is on this machine.
+    fn is_local(&self) -> bool {
+        let host = self.get("hostaddr").or(self.get("host")).unwrap_or_default();
+        let is_loopback = host.parse::<IpAddr>().is_ok_and(|it| it.to_canonical().is_loopback());
+        self.is_socket() || is_loopback || host.eq_ignore_ascii_case("localhost")
     }
 
     /// Whether this one server is reached at a Unix socket.
@@ -393,6 +418,25 @@ mod tests {
             "postgres://db? sslmode=require",
         ] {
             assert!(Settings::new(url, |_| None).is_err(), "{url}");
+        }
+    }
+
+    #[test]
+    fn plaintexts_go_only_to_a_server_that_is_verified_or_on_this_machine() {
+        for (given, is_safe) in [
+            ("host=db", false),
+            ("host=db sslmode=require", false),
+            ("host=db sslrootcert=ca.pem", false),
+            ("host=localhost,db", false),
+            ("host=localhost hostaddr=192.0.2.1", false),
+            ("host=localhost.example", false),
+            ("host=db sslmode=verify-full", true),
+            ("host=db sslmode=require sslrootcert=ca.pem", true),
+            ("host=db hostaddr=127.0.0.1", true),
+            ("host=/run/postgresql,localhost,::1 sslmode=disable", true),
+        ] {
+            let checked = Settings::new(given, |_| None).unwrap().check_verified();
+            assert_eq!(checked.is_ok(), is_safe, "{given}");
         }
     }
 

@@ -211,7 +211,9 @@ impl<'a> Table<'a> {
     fn options(&self, revision: Revision) -> String {
         let Decryption { decrypt, only_seal } = &self.source.decryption;
         let options = json!([revision.0, decrypt, BTreeSet::from_iter(only_seal)]).to_string();
-        digest("mirror-options", &[options.as_bytes()]).to_string()
+        // Release 0.8 decrypted pasted inputs too, so its decrypted rows must not pass for ours.
+        let domain = if *decrypt { "mirror-decryption" } else { "mirror-options" };
+        digest(domain, &[options.as_bytes()]).to_string()
     }
 
     async fn read_state(&self) -> Result<Option<Stored>, Error> {

@@ -3,16 +3,14 @@
 use conclave_client_lib::text::thousands;
 use conclave_consensus::clients::frames::past_wire::CHANGES_MAX;
 use conclave_consensus::execution::past::Selection;
-use conclave_records::Layout;
 use conclave_records::sheet::HISTORY;
 use serde_json::{Value, json};
-use std::path::Path;
 
 use super::line::{Line, Opener};
 use super::reader::{Pages, Reader};
 use crate::cli::copies::destination::Destination;
 use crate::cli::copies::source::Source;
-use crate::cli::copies::spool::Spool;
+use crate::cli::copies::spool::{Spool, SpoolOptions};
 use crate::cli::import::meter::Meter;
 use crate::cli::output::{Failure, warn};
 
@@ -71,11 +69,11 @@ pub(crate) async fn spooled(
     reader: &mut Reader,
     (selection, limit): (&Selection, Option<u32>),
     source: Option<&Source>,
-    (layout, directory): (Layout, &Path),
+    options: &SpoolOptions,
 ) -> Result<(Spool, bool), Failure> {
     let is_row = matches!(selection, Selection::Rows { .. });
     let skipped = if is_row { 2 } else { 0 };
-    let mut spool = Spool::new(layout, &HISTORY[skipped..], directory)?;
+    let mut spool = Spool::new(options, &HISTORY[skipped..])?;
     let mut lines = Lines::new(
         reader,
         selection,
@@ -85,9 +83,14 @@ pub(crate) async fn spooled(
     let mut unattributed = 0;
     while let Some(page) = lines.next(reader).await? {
         for line in page {
+            let lease = line.entry.lease.filter(|_| is_row);
+            if lease.is_some() && !spool.takes_leased(source, &line.entry.key).await? {
+                continue;
+            }
             unattributed += u64::from(line.origin.is_none());
             spool.push(
                 line.copied(),
+                lease,
                 || line.cells(&reader.zone).split_off(skipped),
                 || line.fields(&reader.zone, is_row),
             )?;
@@ -99,7 +102,7 @@ pub(crate) async fn spooled(
             thousands(unattributed)
         ));
     }
-    Ok((spool, lines.more))
+    Ok((spool.settle().await?, lines.more))
 }
 
 /// Copies a selection, whole or not at all, and returns a summary.
@@ -110,9 +113,7 @@ pub(crate) async fn copy(
     source: Option<&Source>,
     destination: &Destination,
 ) -> Result<Value, Failure> {
-    let (spool, more) =
-        spooled(reader, (selection, limit), source, (destination.layout, &destination.directory()))
-            .await?;
+    let (spool, more) = spooled(reader, (selection, limit), source, &destination.options).await?;
     let mut summary = json!({
         "count": spool.count,
         "height": selection.height().0,
@@ -123,6 +124,8 @@ pub(crate) async fn copy(
         summary["first_height"] = from.position.height.0.into();
         summary["more"] = more.into();
         summary["full_blocks"] = json!(reader.full_blocks);
+    } else {
+        summary["left_out_leased_keys"] = spool.leased.into();
     }
     destination.write(spool, source).await?;
     Ok(summary)

@@ -6,7 +6,7 @@ use conclave_client_lib::sealing::Protection;
 use conclave_client_lib::text::cell;
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::applications::{EventHead, EventId, EventRecord};
-use conclave_consensus::execution::kv::call::Entry;
+use conclave_consensus::execution::kv::call::{Entry, PutLease};
 use conclave_consensus::execution::past::{Cause, Change, Origin, Place};
 use conclave_crypto::Digest;
 use conclave_crypto::envelope::Envelope;
@@ -14,6 +14,7 @@ use serde_json::{Map, Value, json};
 
 use super::when::Zone;
 use crate::cli::common::sealed_values;
+use crate::cli::copies::provenance::Written;
 use crate::cli::copies::source::{Inputs, Source};
 use crate::cli::copies::spool::Copied;
 
@@ -26,20 +27,20 @@ const DIGITS_SHOWN: usize = 12;
 
 /// A change with its value as far as that was decoded and decrypted.
 pub(crate) struct Line {
-    /// The key, the value and the version, which is 0 for a delete.
+    /// The key, the value, the version, which is 0 for a delete, and the lease that its put has named.
     pub(crate) entry: Entry,
     pub(crate) place: Place,
     /// `None` for a row of a snapshot.
     pub(crate) origin: Option<Origin>,
     /// The id and the kind of an event, whose data is the value.
     pub(crate) event: Option<(EventId, String)>,
-    pub(crate) protection: Protection,
     pub(crate) inputs: Inputs,
 }
 
 /// Chooses the values that a reading decrypts.
 #[derive(Clone, Copy)]
 pub(crate) enum Opener<'a> {
+    /// No replica is asked for the list of seals, so every envelope counts as a sealed value.
     Nothing,
     /// The sealed values that this client can read.
     Values(&'a Client),
@@ -56,32 +57,31 @@ impl Line {
     ) -> Result<Vec<Self>, ClientError> {
         let mut lines = Vec::from_iter(changes.into_iter().map(|it| Self::new(it, decodes_events)));
         let mut entries = Vec::from_iter(lines.iter_mut().map(|it| std::mem::take(&mut it.entry)));
-        let mut inputs = match opener {
-            Opener::Nothing => Vec::new(),
+        let of_value = |protection| Inputs { protection, ..Inputs::default() };
+        let inputs: Vec<_> = match opener {
+            Opener::Nothing => {
+                let guess = |it: &Entry| Envelope::parse(&it.value).map(|_| Protection::Unreadable);
+                entries.iter().map(|it| of_value(guess(it).unwrap_or_default())).collect()
+            }
             Opener::Values(client) => {
-                client.open_values(&mut entries[..]).await.map(|()| Vec::new())?
+                let protections =
+                    sealed_values::open_values(client, &mut entries, |_| true).await?;
+                protections.into_iter().map(of_value).collect()
             }
-            Opener::Copy(source, fits) => source.open(&mut entries, fits).await?,
-        }
-        .into_iter();
-        for (line, entry) in lines.iter_mut().zip(entries) {
-            if line.protection == Protection::Unreadable && Envelope::parse(&entry.value).is_none()
-            {
-                line.protection = Protection::Readable;
+            Opener::Copy(source, fits) => {
+                let written = Vec::from_iter(lines.iter().map(Self::written));
+                source.open(&mut entries, &written, fits).await?
             }
-            (line.entry, line.inputs) = (entry, inputs.next().unwrap_or_default());
+        };
+        for ((line, entry), inputs) in lines.iter_mut().zip(entries).zip(inputs) {
+            (line.entry, line.inputs) = (entry, inputs);
         }
         Ok(lines)
     }
 
-    fn new(Change { key, put, place, origin, .. }: Change, decodes_events: bool) -> Self {
+    fn new(Change { key, put, lease, place, origin, .. }: Change, decodes_events: bool) -> Self {
         let (version, mut value) =
             put.map_or((0, Vec::new()), |(version, value)| (version, value.into_vec()));
-        let protection = if Envelope::parse(&value).is_some() {
-            Protection::Unreadable
-        } else {
-            Protection::Plain
-        };
         let mut event = None;
         if decodes_events && origin.as_ref().is_some_and(|it| it.is_event) {
             if let Some((id, record)) = EventRecord::decode(&value) {
@@ -93,8 +93,17 @@ impl Line {
                     .into_bytes();
             }
         }
-        let entry = Entry { key, value, version, ..Entry::default() };
-        Self { entry, place, origin, event, protection, inputs: Inputs::default() }
+        let lease = if let PutLease::Attach(lease) = lease { Some(lease) } else { None };
+        let entry = Entry { key, value, version, lease, ..Entry::default() };
+        Self { entry, place, origin, event, inputs: Inputs::default() }
+    }
+
+    fn written(&self) -> Written {
+        match self.origin.as_ref().map(|it| &it.cause) {
+            Some(Cause::Call(_) | Cause::Deployment(_)) => Written::ByApplication,
+            Some(_) => Written::ByClient,
+            None => Written::InBlock(self.place.position.height),
+        }
     }
 
     pub(crate) fn is_delete(&self) -> bool {
@@ -103,12 +112,12 @@ impl Line {
 
     /// The value as text shows it.
     pub(crate) fn visible(&self) -> &[u8] {
-        sealed_values::visible(&self.entry.value, self.protection)
+        sealed_values::visible(&self.entry.value, self.inputs.protection)
     }
 
     pub(crate) fn copied(&self) -> Copied<'_> {
         let value = (!self.is_delete()).then_some(&self.entry.value[..]);
-        Copied { key: &self.entry.key, value, protection: self.protection, inputs: &self.inputs }
+        Copied { key: &self.entry.key, value, inputs: &self.inputs }
     }
 
     pub(crate) fn organization(&self) -> Option<&str> {
@@ -143,8 +152,8 @@ impl Line {
 
     /// The whole line as JSON, as a row of a state or as a change.
     pub(crate) fn json(&self, zone: &Zone, is_row: bool) -> Map<String, Value> {
-        let Copied { key, value, protection, .. } = self.copied();
-        sealed_values::object(key, value, protection, self.fields(zone, is_row))
+        let Copied { key, value, inputs } = self.copied();
+        sealed_values::object(key, value, inputs.protection, self.fields(zone, is_row))
     }
 
     /// The fields beside key and value. A row has those that `import` knows.

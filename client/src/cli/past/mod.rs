@@ -8,7 +8,7 @@ mod when;
 
 pub(crate) use copying::{Lines, copy, spooled};
 pub(crate) use line::{Line, Opener};
-pub(crate) use reader::{Reader, full_block_warning};
+pub(crate) use reader::{Reader, check_complete, full_block_warning};
 pub(crate) use spooled_text::SpooledText;
 pub(crate) use when::{When, Zone};
 
@@ -73,6 +73,8 @@ impl PastOptions {
                 }
             };
             let done = work(&mut reader, source.as_ref()).await;
+            // A failure has already named a full block.
+            reader.full_blocks.retain(|_| done.is_ok());
             reader.warnings().iter().for_each(|warning| warn(warning));
             reader.notes().iter().filter(|_| done.is_ok()).for_each(|words| note(words));
             done

@@ -4,9 +4,10 @@ use conclave_archive::{Archive, ArchiveError};
 use conclave_client_lib::browse::{Browser, Located, Mark, Moment};
 use conclave_client_lib::client::Client;
 use conclave_config::ExitCode;
+use conclave_consensus::clients::frames::past_wire::CHANGES_MAX;
 use conclave_consensus::common::types::{Sequence, Timestamp};
-use conclave_consensus::execution::kv::call::KeyRange;
-use conclave_consensus::execution::past::{Page, Place, Selection};
+use conclave_consensus::execution::kv::call::{KeyRange, PutLease};
+use conclave_consensus::execution::past::{Change, Page, Place, Selection};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use tokio::sync::mpsc;
@@ -24,6 +25,8 @@ pub(crate) struct Reader {
     edges: Vec<String>,
     /// The full blocks in which leases have ended.
     pub(crate) full_blocks: Vec<Sequence>,
+    /// Whether a period may include such a block.
+    pub(crate) allows_incomplete: bool,
     observes: bool,
     /// The observer's last block, if that had to stand for the present.
     observed_tip: Option<Sequence>,
@@ -61,7 +64,15 @@ impl Reader {
 
     fn new(backend: Backend, zone: Zone) -> Self {
         let (edges, full_blocks) = (Vec::new(), Vec::new());
-        Self { backend, zone, edges, full_blocks, observes: false, observed_tip: None }
+        Self {
+            backend,
+            zone,
+            edges,
+            full_blocks,
+            allows_incomplete: false,
+            observes: false,
+            observed_tip: None,
+        }
     }
 
     /// The selection of these keys as they were at the end of `at`.
@@ -179,7 +190,12 @@ impl Reader {
     ) -> Result<Option<Page>, Failure> {
         let page = match (&mut self.backend, pages.rest.take(), &mut pages.stream) {
             (Backend::Cluster(browser), Some(selection), _) => {
-                let page = browser.past(&selection, limit).await?;
+                let mut page = browser.past(&selection, limit).await?;
+                if matches!(selection, Selection::Rows { .. }) {
+                    for row in page.changes.iter_mut().filter(|it| it.lease == PutLease::Keep) {
+                        row.lease = kept_lease(browser, row).await?;
+                    }
+                }
                 pages.rest = page.next.as_ref().and_then(|next| selection.rest(next));
                 Some(page)
             }
@@ -192,6 +208,7 @@ impl Reader {
         };
         self.full_blocks.extend(page.iter().flat_map(|it| &it.full_votes).map(|vote| vote.height));
         self.full_blocks.dedup();
+        check_complete(&self.full_blocks, self.allows_incomplete)?;
         Ok(page)
     }
 
@@ -235,6 +252,47 @@ impl Reader {
     }
 }
 
+/// The lease of a row whose last put has kept the lease of the put before. An archive resolves that by itself.
+async fn kept_lease(browser: &mut Browser, row: &Change) -> Result<PutLease, Failure> {
+    let (keys, mut place, mut lease) = (KeyRange::key(row.key.clone()), row.place, row.lease);
+    while lease == PutLease::Keep {
+        let height = place.position.height;
+        let block = Selection::Period {
+            keys: keys.clone(),
+            from: Place::start_of(height),
+            through: height,
+        };
+        let earlier = Selection::Rows { keys: keys.clone(), at: height.minus(1) };
+        let before = match last_before(browser, block, place).await? {
+            Some(before) => Some(before),
+            None => last_before(browser, earlier, place).await?,
+        };
+        (place, lease) = before.map_or((place, PutLease::None), |it| (it.place, it.lease));
+    }
+    Ok(lease)
+}
+
+async fn last_before(
+    browser: &mut Browser,
+    selection: Selection,
+    place: Place,
+) -> Result<Option<Change>, Failure> {
+    let (mut rest, mut last) = (Some(selection), None);
+    while let Some(selection) = rest {
+        let page = browser.past(&selection, CHANGES_MAX).await?;
+        rest = page.next.and_then(|next| selection.rest(&next));
+        last = page.changes.into_iter().rfind(|it| it.place < place).or(last);
+    }
+    Ok(last)
+}
+
+/// Refuses a history with a full block in which leases have ended, unless the user allows it.
+pub(crate) fn check_complete(full_blocks: &[Sequence], is_allowed: bool) -> Result<(), Failure> {
+    let Some(height) = full_blocks.first().filter(|_| !is_allowed) else { return Ok(()) };
+    let why = format!("{}, or accept that with --allow-incomplete", full_block_warning(*height));
+    Err(Failure::new(ExitCode::Error, why))
+}
+
 pub(crate) fn full_block_warning(height: Sequence) -> String {
     format!(
         "block {height} was full, and may not list all keys whose lease ended in it; compare the keys at block:{} and block:{height}",
@@ -272,4 +330,16 @@ fn locate_in(archive: &mut Archive, moment: Moment) -> Result<Located, ArchiveEr
         Moment::Now | _ => archive.claimed_height()?.unwrap_or(archive.first_block()),
     };
     Ok(Located::new(height, Some(archive.header(height)?.timestamp), None))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_history_that_may_lack_deletes_needs_the_users_consent() {
+        assert!(check_complete(&[], false).is_ok() && check_complete(&[Sequence(7)], true).is_ok());
+        let refusal = check_complete(&[Sequence(7)], false).unwrap_err().message;
+        assert!(refusal.contains("block 7") && refusal.contains("--allow-incomplete"), "{refusal}");
+    }
 }

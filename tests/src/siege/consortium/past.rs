@@ -36,7 +36,10 @@ pub(super) fn check(world: &World) -> Verdict {
         Ok::<_, String>(replicas)
     };
     let at = |height| {
-        Ok::<_, String>(apply(Rows::new(), read(format!("export '' --at block:{height}"))?))
+        Ok::<_, String>(apply(
+            Rows::new(),
+            read(format!("export '' --at block:{height} --with-leased"))?,
+        ))
     };
     let (first, second) = (at(earlier)?, at(later)?);
     let changes =

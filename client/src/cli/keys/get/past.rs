@@ -1,6 +1,5 @@
 //! `conclave get --at`.
 
-use conclave_client_lib::client::Client;
 use conclave_client_lib::sealing::Protection;
 use conclave_config::ExitCode;
 use conclave_consensus::execution::kv::call::KeyRange;
@@ -28,9 +27,7 @@ impl Get {
         self.past
             .read(common, self.observer, &Decryption::default(), async |reader, source| {
                 let selection = reader.rows(keys, at).await?;
-                let client =
-                    source.map(Source::opener).filter(|_| !self.keys_only && !self.count_only);
-                self.print_past(reader, &selection, client, format, is_range).await
+                self.print_past(reader, &selection, source, format, is_range).await
             })
             .await
     }
@@ -39,19 +36,20 @@ impl Get {
         &self,
         reader: &mut Reader,
         selection: &Selection,
-        client: Option<&Client>,
+        source: Option<&Source>,
         format: Format,
         is_range: bool,
     ) -> Result<usize, Failure> {
         let columns = Line::TITLES.len() - usize::from(self.keys_only);
         let is_table = format == Format::Table && !self.count_only && self.out.is_none();
         let mut text = SpooledText::new(if is_table { &Line::TITLES[..columns] } else { &[] })?;
-        let mut lines = Lines::new(
-            reader,
-            selection,
-            self.limit(),
-            client.map_or(Opener::Nothing, Opener::Values),
-        );
+        let opener = match source {
+            None => Opener::Nothing,
+            // This source decrypts nothing, and so asks for no passphrase.
+            Some(source) if self.keys_only || self.count_only => Opener::Copy(source, |_| true),
+            Some(source) => Opener::Values(source.opener()),
+        };
+        let mut lines = Lines::new(reader, selection, self.limit(), opener);
         let (mut single, mut separator) = (None, START_JSON);
         while let Some(page) = lines.next(reader).await? {
             for line in page.into_iter().filter(|_| !self.count_only) {
@@ -75,19 +73,21 @@ impl Get {
             }
         }
         // A script must not take an envelope for the value.
-        if let Some(Line { entry, .. }) =
-            single.as_ref().filter(|it| it.protection == Protection::Unreadable && !self.keys_only)
+        if let Some(Line { entry, .. }) = single
+            .as_ref()
+            .filter(|it| it.inputs.protection == Protection::Unreadable && !self.keys_only)
         {
             let why = "the value is sealed, and only a running cluster has its secrets; use `export --decrypt`";
-            client
+            source
                 .ok_or_else(|| Failure::new(ExitCode::Error, why))?
+                .opener()
                 .open(&entry.key, &entry.value)
                 .await?;
         }
         let count = usize::try_from(lines.count).unwrap_or(usize::MAX);
         if let Some(path) = &self.out {
-            if let Some(Line { entry, protection, .. }) = single {
-                write_value(path, entry.value, protection).await?;
+            if let Some(Line { entry, inputs, .. }) = single {
+                write_value(path, entry.value, inputs.protection).await?;
             }
             return Ok(count);
         }
@@ -117,6 +117,7 @@ impl Get {
 
     fn past_json(&self, line: &Line, reader: &Reader) -> Map<String, Value> {
         let mut object = line.json(&reader.zone, true);
+        object.extend(line.entry.lease.map(|it| ("lease".to_owned(), it.to_string().into())));
         if self.keys_only {
             without_value(&mut object);
         }

@@ -36,7 +36,9 @@ impl Load for Mirror {
         carrier.command(&format!("{} --no-follow", command(postgres))).succeeds();
         let compared = postgres.compare("ledger", |revision| {
             carrier
-                .command(&format!("export '' --rev {revision} --layout jsonl --out -"))
+                .command(&format!(
+                    "export '' --rev {revision} --with-leased --layout jsonl --out -"
+                ))
                 .succeeds()
                 .stdout
         });
