@@ -4,7 +4,7 @@ use conclave_client_lib::sealing::Wrapped;
 use conclave_client_lib::text::printable_start;
 use conclave_consensus::clients::json_fields::of_object;
 use conclave_consensus::clients::sealing::inputs::OPENED;
-use conclave_records::sheet::{self, Columns};
+use conclave_records::sheet::{self, ColumnChoice};
 use data_encoding::HEXLOWER;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
@@ -20,7 +20,8 @@ const DEPTH_MAX: usize = 16;
 /// The rows under one prefix.
 #[derive(Default)]
 pub(super) struct Grid {
-    columns: Columns,
+    /// The text of each row that has one. Its cells depend on all the others.
+    texts: Vec<(usize, String)>,
     rows: Vec<Value>,
 }
 
@@ -38,8 +39,7 @@ impl Grid {
             Some(text) => {
                 let json = serde_json::from_str(text).ok().filter(|_| text.contains("\"sealed\""));
                 let folded = json.map(|json| folded(json, has_plaintext, DEPTH_MAX));
-                let cells = self.columns.cells(folded.as_deref().unwrap_or(text).as_bytes());
-                row["cells"] = cells.iter().map(|it| shown(it)).collect();
+                self.texts.push((self.rows.len(), folded.unwrap_or_else(|| text.to_owned())));
             }
             None => row["binary"] = json!({"bytes": value.len(), "sha256": sha256(value)}),
         }
@@ -51,8 +51,15 @@ impl Grid {
         self.rows.len()
     }
 
-    pub(super) fn into_json(self) -> Value {
-        json!({"columns": Vec::from_iter(self.columns.names().iter().map(|it| shown(it))), "rows": self.rows})
+    pub(super) fn into_json(mut self) -> Value {
+        let mut choice = ColumnChoice::default();
+        self.texts.iter().for_each(|(_, text)| choice.add(text.as_bytes()));
+        let mut columns = choice.columns();
+        for (at, text) in &self.texts {
+            self.rows[*at]["cells"] =
+                columns.cells(text.as_bytes()).iter().map(|it| shown(it)).collect();
+        }
+        json!({"columns": Vec::from_iter(columns.names().iter().map(|it| shown(it))), "rows": self.rows})
     }
 }
 
@@ -105,11 +112,19 @@ mod tests {
             [(false, "(sealed under a/b/)"), (true, r#"{"bp":150} (decrypted)"#)]
         {
             let mut grid = Grid::default();
-            assert_eq!(
-                grid.push(b"t/", (b"t/7", value), has_plaintext)["cells"],
-                json!(["1.10", cell])
-            );
-            assert_eq!(grid.into_json()["columns"], json!(["n", "bid.rate"]));
+            grid.push(b"t/", (b"t/7", value), has_plaintext);
+            let grid = grid.into_json();
+            assert_eq!(grid["rows"][0]["cells"], json!(["1.10", cell]));
+            assert_eq!(grid["columns"], json!(["n", "bid.rate"]));
         }
+    }
+
+    #[test]
+    fn a_wide_row_takes_no_column_from_the_others() {
+        let wide = Value::from_iter((0..sheet::COLUMNS_MAX).map(|it| (it.to_string(), it)));
+        let mut grid = Grid::default();
+        grid.push(b"t/", (b"t/0", wide.to_string().as_bytes()), false);
+        grid.push(b"t/", (b"t/1", br#"{"refund":1}"#), false);
+        assert_eq!(grid.into_json()["columns"], json!(["value", "refund"]));
     }
 }

@@ -25,7 +25,8 @@ use serde_json::{Value, json};
 use super::difference::{boundary, difference};
 use super::site::{Problem, Reply, Site};
 use crate::cli::common::call_text::application_result;
-use crate::cli::common::sealed_values::{HIDDEN, with_inputs_opened};
+use crate::cli::common::sealed_values::HIDDEN;
+use crate::cli::copies::provenance::{Provenance, Written};
 use crate::cli::proofs::block::{account, summary};
 use crate::cli::proofs::browsing::{cut, gap_text, no_key, weaker_mark};
 use crate::cli::proofs::history::history_json;
@@ -102,9 +103,12 @@ async fn history(State(site): State<Site>, Json(asked): Json<Key>) -> Reply {
     let (key, mut browser) = (from_id(&asked.key), Browser::open(&site.client).await?);
     let mut history = browser.history(&key, asked.options()).await?;
     let earlier = history.earlier.iter_mut().flatten().flat_map(|it| &mut it.changes);
+    let provenance = Provenance::default();
     for change in Vec::from_iter(history.current.iter_mut().chain(earlier)) {
+        let block = Written::InBlock(change.position.height);
+        let written = if change.call.is_some() { Written::ByApplication } else { block };
         if let KeyChange::Put { value, .. } = &mut change.change {
-            *value = with_inputs_opened(&site.client, std::mem::take(value)).await;
+            *value = provenance.shown(&site.client, (&key, written), std::mem::take(value)).await?;
         }
     }
     let changes = |changes: &[Change]| {
@@ -142,7 +146,8 @@ async fn history(State(site): State<Site>, Json(asked): Json<Key>) -> Reply {
 async fn present_value(site: &Site, key: &[u8]) -> Result<Option<String>, Problem> {
     let Some(entry) = site.client.get(key).await?.0 else { return Ok(None) };
     let is_sealed = site.client.protection(key, &entry.value, None) == Protection::Unreadable;
-    let value = with_inputs_opened(&site.client, entry.value).await;
+    let written = Written::InBlock(entry.mod_revision);
+    let value = Provenance::default().shown(&site.client, (key, written), entry.value).await?;
     Ok(Some(if is_sealed { HIDDEN.to_owned() } else { text(&value) }))
 }
 
@@ -168,7 +173,8 @@ async fn whole_history(State(site): State<Site>, Json(asked): Json<Key>) -> Repl
 async fn whole_value(State(site): State<Site>, Json(asked): Json<Version>) -> Reply {
     let (key, stored) = asked.stored(&mut Browser::open(&site.client).await?).await?;
     let value = site.client.open(&key, &stored).await?.map_or(stored, |opening| opening.value);
-    let value = with_inputs_opened(&site.client, value).await;
+    let written = Written::InBlock(Sequence(asked.height));
+    let value = Provenance::default().shown(&site.client, (&key, written), value).await?;
     Ok(Json(json!({"text": escaped(&value, usize::MAX)})))
 }
 

@@ -12,7 +12,6 @@ use conclave_consensus::clients::frames::page_wire::PageQuery;
 use conclave_consensus::execution::kv::call::{KeyRange, Range};
 use conclave_consensus::execution::kv::prefix_end;
 use conclave_consensus::execution::past::Selection;
-use conclave_records::Layout;
 use futures_util::stream;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
@@ -21,8 +20,9 @@ use std::io::{self, Read as _, Seek as _};
 
 use super::grid::{self, Grid};
 use super::site::{Problem, Reply, Site};
+use crate::cli::copies::provenance::Written;
 use crate::cli::copies::source::{Decryption, Source};
-use crate::cli::copies::spool::Spool;
+use crate::cli::copies::spool::{Spool, SpoolOptions};
 use crate::cli::past::{Lines, Opener, Reader, When, Zone, spooled};
 
 const ROWS_SHOWN: usize = 100;
@@ -111,9 +111,10 @@ async fn rows(State(site): State<Site>, Json(asked): Json<Asked>) -> Reply {
     let Some((mut past, selection)) = look_back(&site, keys.clone(), &asked.at).await? else {
         let Paged { page, .. } = page(&source.client, keys, ROWS_SHOWN as u64 + 1).await?;
         let next = page.entries.get(ROWS_SHOWN).map(|it| it.entry.key.clone()).or(page.next);
-        let mut entries =
-            Vec::from_iter(page.entries.into_iter().take(ROWS_SHOWN).map(|it| it.entry));
-        let inputs = source.open(&mut entries, |_| true).await?;
+        let shown = page.entries.into_iter().take(ROWS_SHOWN);
+        let (mut entries, written): (Vec<_>, Vec<_>) =
+            shown.map(|it| (it.entry, Written::InBlock(it.mod_height))).unzip();
+        let inputs = source.open(&mut entries, &written, |_| true).await?;
         for (entry, inputs) in entries.iter().zip(inputs) {
             grid.push(prefix, (&entry.key, &entry.value), inputs.has_plaintext);
         }
@@ -162,14 +163,12 @@ async fn export(
     State(site): State<Site>,
     Json(asked): Json<Asked>,
 ) -> Result<impl IntoResponse, Problem> {
-    let (source, directory) = (asked.source(&site.client), std::env::temp_dir());
+    let (source, options) = (asked.source(&site.client), SpoolOptions::sheet());
     let spool = match look_back(&site, KeyRange::prefix(&source.prefix[..]), &asked.at).await? {
         Some((mut past, selection)) => {
-            spooled(&mut past, (&selection, None), Some(&source), (Layout::Csv, &directory))
-                .await?
-                .0
+            spooled(&mut past, (&selection, None), Some(&source), &options).await?.0
         }
-        None => Spool::fill(&source, None, Layout::Csv, &directory, drop).await?.0,
+        None => Spool::fill(&source, None, &options, drop).await?.0,
     };
     // A header holds only ASCII, and a seal's name may have any character.
     let remarks = [spool.remarks(&source.decryption), Vec::from_iter(source.opened_seals())]
