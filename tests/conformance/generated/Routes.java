@@ -33,7 +33,7 @@ public class Routes {
         show("history", paid.getPosition().equals(change.getHeight() + "/" + change.getIndex()));
         show("block", api.block(paid.getHeight(), null, null).getTimestampMs().equals(change.getTimestampMs()));
         show("keys", api.keys("bank/accounts/acme", null, null, null, null, null).getEntries().get(0).getValue());
-        show("changes", api.changes("bank/accounts/acme", null, "block:" + paid.getHeight(), null, null, null, null).getChanges().get(0).getChange());
+        show("changes", api.changes("bank/accounts/acme", null, "block:" + paid.getHeight(), null, null, null, null, null).getChanges().get(0).getChange());
         if (hasProofs) {
             show("verify", api.verify(paid.getReceipt(), null, null).getOrganization());
             var receipt = api.receipt(change.getHeight(), change.getIndex(), null);

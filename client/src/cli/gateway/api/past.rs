@@ -26,6 +26,8 @@ pub(super) struct Asked {
     span: Span,
     zone: Zone,
     limit: u32,
+    /// Whether a period may include a block that may lack deletes.
+    allows_incomplete: bool,
     /// The height that the first page has found, which keeps `now` from moving, and where this page begins.
     after: Option<(Sequence, Cursor)>,
 }
@@ -46,7 +48,7 @@ impl Asked {
             query.literal("since", When::parse)?,
             query.literal("until", When::parse)?,
         );
-        Self::new(query, span)
+        Ok(Self { allows_incomplete: query.flag("allow_incomplete")?, ..Self::new(query, span)? })
     }
 
     fn new(query: &mut Parameters<'_>, span: Span) -> Result<Self, Problem> {
@@ -63,7 +65,7 @@ impl Asked {
         let after = query.parsed("after", "the `next` of the page before", |text| {
             wire::decode(&HEXLOWER.decode(text.as_bytes()).ok()?, text.len()).ok()
         })?;
-        Ok(Self { keys, span, zone, limit, after })
+        Ok(Self { keys, span, zone, limit, allows_incomplete: false, after })
     }
 
     async fn selection(self, reader: &mut Reader) -> Result<Selection, Failure> {
@@ -95,6 +97,7 @@ impl Api {
         let is_one_value = is_row && asked.keys.single().is_some();
         let mut reader =
             Reader::of_cluster(&self.client, asked.zone.clone()).await.map_err(problem)?;
+        reader.allows_incomplete = asked.allows_incomplete;
         let selection = asked.selection(&mut reader).await.map_err(problem)?;
         let (mut pages, mut items, mut bytes, mut next) =
             (reader.pages(&selection), Vec::<Value>::new(), 0, None);
