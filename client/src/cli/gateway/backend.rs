@@ -91,27 +91,17 @@ impl Backend {
         Ok(())
     }
 
-    /// Warns if the ledger went back. If that happens while the gateway runs, both clients refuse all calls from then on.
+    /// Has both clients refuse all calls once one of them has noticed that the ledger went back.
     ///
     /// The gateway does not exit then. Once it was started again, etcd's clients would resume their watches at revisions
     /// of the lost history, and skip events. A refusal ends those watches.
     pub(super) async fn guard(&self) -> Infallible {
-        let warning = async {
-            let warning = tokio::select! {
-                warning = self.calls.until_went_back() => warning,
-                warning = self.control.until_went_back() => warning,
-            };
-            warn(&warning.to_string());
+        let (why, other) = tokio::select! {
+            why = self.calls.halted() => (why, &self.control),
+            why = self.control.halted() => (why, &self.calls),
         };
-        let halt = async {
-            let (why, other) = tokio::select! {
-                why = self.calls.halted() => (why, &self.control),
-                why = self.control.halted() => (why, &self.calls),
-            };
-            other.halt(why.clone()).await;
-            warn(&format!("the gateway refuses all requests: {}", why.error()));
-        };
-        tokio::join!(warning, halt);
+        other.halt(why.clone()).await;
+        warn(&format!("the gateway refuses all requests: {why}"));
         std::future::pending().await
     }
 }
