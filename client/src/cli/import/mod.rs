@@ -35,7 +35,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 
 use super::common::sealed_for::SealedFor;
-use super::common::{Common, close, run_blocking};
+use super::common::{Common, run_blocking};
 use super::output::{Failure, Format, print, print_json};
 use input::{Input, Reading};
 use meter::Meter;
@@ -161,7 +161,7 @@ impl Import {
         let client = common.connect()?;
         let started = Instant::now();
         let imported = self.import(&client, |advice| common.if_interrupted(advice)).await;
-        close(&client).await;
+        client.close().await;
         let Finished { skipped, leased, imported, key_source } = imported?;
         if imported.transactions > 0 {
             common.written(imported.height);

@@ -86,7 +86,9 @@ impl From<ClientError> for Error {
     fn from(error: ClientError) -> Self {
         use ErrorKind::{Busy, LedgerWentBack, NotSent, OutcomeUnknown, Unreachable};
         if error.kind() == LedgerWentBack {
-            return Self::went_back();
+            return Self::refused(format!(
+                "{error}; the table may have lost writes, so save what you need of it, and then run the mirror once with --reload"
+            ));
         }
         Self::new(
             matches!(error.kind(), Unreachable | NotSent | OutcomeUnknown | Busy),
