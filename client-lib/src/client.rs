@@ -479,11 +479,11 @@ impl Client {
         self.about.home.cluster
     }
 
-    /// Returns a warning once an answer has shown that the ledger is shorter than when a process of this home last used
-    /// it, as after a restore from backups.
+    /// The loss, once a reply has shown that the ledger lacks blocks that were proven to this home, as after a restore from backups.
     ///
-    /// If the ledger goes back while this client runs, its watches also end, and its reads and writes fail with
-    /// [`ErrorKind::LedgerWentBack`](crate::ErrorKind::LedgerWentBack) from then on. Discard what was read, and connect again.
+    /// The client's watches then end, and its reads and writes fail with
+    /// [`ErrorKind::LedgerWentBack`](crate::ErrorKind::LedgerWentBack). So do those of every later client of the home, until
+    /// [`LedgerWentBack::file`] is removed. Discard what was read before you connect again.
     #[must_use]
     pub fn ledger_went_back(&self) -> Option<&LedgerWentBack> {
         self.about.went_back.get()
@@ -508,18 +508,6 @@ impl Client {
         match why {
             Some(why) => why,
             None => std::future::pending().await,
-        }
-    }
-
-    /// Waits until [`Self::ledger_went_back`] has a warning. This is for long-running commands, which cannot wait until their end
-    /// to check.
-    #[doc(hidden)]
-    pub async fn until_went_back(&self) -> &LedgerWentBack {
-        loop {
-            match self.ledger_went_back() {
-                Some(warning) => return warning,
-                None => tokio::time::sleep(Duration::from_secs(1)).await,
-            }
         }
     }
 

@@ -11,14 +11,14 @@ use std::path::PathBuf;
 
 /// The words by which [`ClientError::kind`] recognizes the failures that share a variant with others. [`ClientError`] is
 /// exhaustive, so it cannot gain a variant or a field for them. Only the constructors in this file write these words.
-mod words {
+pub(crate) mod words {
     /// The end of the text for a write that had been sent.
     pub(super) const IN_FLIGHT: &str = "; the request was in flight, and may have taken effect";
     /// The further line of the text for a call that waited behind others.
     pub(super) const NOT_SENT: &str = "\n  wait longer with --timeout, or send less if the cluster or the link to it is \
         overloaded; if it stays so, run `conclave doctor`";
     /// The beginning of the text for a ledger that went back.
-    pub(super) const WENT_BACK: &str = "the ledger went back while this client ran";
+    pub(crate) const WENT_BACK: &str = "the ledger went back";
     /// The beginning of the text for a failure under a sealed prefix.
     pub(super) const SEALED: &str = "sealed prefix \"";
     /// The beginning of the text for a value that others than the named readers could read.
@@ -44,7 +44,7 @@ pub enum ErrorKind {
     /// way. Where only the replicas notice, as with most limits, the kind is [`Self::Refused`].
     Invalid,
     /// The ledger has lost blocks that this client has seen, as after a restore from backups. All further calls fail.
-    /// Discard what was read, and connect again.
+    /// Discard what was read, [accept the loss](crate::LedgerWentBack::file), and connect again.
     LedgerWentBack,
     /// A file of the client's home cannot be used, or its key did not sign.
     Home,
@@ -181,15 +181,6 @@ impl ClientError {
     pub(crate) fn answer_gone(height: Sequence) -> Self {
         Self::Answer(format!(
             "the request was executed at height {height}, but no replica has its reply any more"
-        ))
-    }
-
-    /// The ledger went back to the height `found` while this client ran.
-    pub(crate) fn went_back(found: Sequence) -> Self {
-        Self::Invalid(format!(
-            "{}, and at block {found} lacks writes that the client has seen; ask the operators whether they restored \
-             backups, then restart this program and all that rely on it",
-            words::WENT_BACK
         ))
     }
 
@@ -344,11 +335,15 @@ mod tests {
         assert!(text.ends_with("`conclave clients list`"), "{text}");
     }
 
+    fn went_back() -> ClientError {
+        let (proven, found) = (Sequence(9), Sequence(7));
+        crate::LedgerWentBack { proven, found, file: PathBuf::new() }.error()
+    }
+
     #[test]
     fn each_failure_has_its_kind_and_its_exit_code() {
         use ErrorKind as Kind;
         let rejected = |foreign| ClientError::Rejected { reason: String::new(), foreign };
-        let went_back = || ClientError::went_back(Sequence(7));
         let io = || io::Error::other("x");
         for (error, kind, code) in [
             (unreachable(false), Kind::Unreachable, ExitCode::Unreachable),
@@ -377,7 +372,7 @@ mod tests {
 
     #[test]
     fn a_text_that_only_quotes_the_words_of_a_kind_does_not_get_it() {
-        let quoting = format!("the key `{}` is too long", ClientError::went_back(Sequence(7)));
+        let quoting = format!("the key `{}` is too long", went_back());
         assert_eq!(ClientError::Invalid(quoting).kind(), ErrorKind::Invalid);
     }
 }

@@ -4,6 +4,9 @@
 //! A ledger only grows. If all replicas are restored from backups, it is shorter than before, and only its clients can
 //! notice. The height is kept in a file beside the session file. That file is only a hint: if it is missing or cannot
 //! be written, a shorter ledger goes unnoticed.
+//!
+//! The file also records a loss that was noticed, since a ledger that has grown again no longer shows it. No client of the
+//! home works until its user accepts the loss by removing the file.
 
 use conclave_config::home::client_config::ClientHome;
 use conclave_consensus::clients::client::continuity::Loss;
@@ -17,7 +20,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use crate::error::ClientError;
+use crate::error::{ClientError, words::WENT_BACK};
 
 /// Bytes that are read of the file; a valid one is far shorter.
 const FILE_BYTES_MAX: u64 = 4096;
@@ -34,6 +37,9 @@ const SAVE_EVERY: Duration = Duration::from_secs(1);
 struct Record {
     cluster: Digest,
     height: u64,
+    /// The height at which the ledger was found to lack blocks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    went_back_to: Option<u64>,
 }
 
 /// The ledger has lost blocks that were proven to this process, or to an earlier one of its home.
@@ -44,32 +50,25 @@ pub struct LedgerWentBack {
     pub proven: Sequence,
     /// The height of the ledger that an answer now shows. It may have grown again since the loss.
     pub found: Sequence,
-    /// The file that records the greatest proven height.
+    /// The file that records the loss. Removing it accepts the loss for all later clients of the home.
     pub file: PathBuf,
 }
 
 impl LedgerWentBack {
-    /// The error that every call returns once the ledger has gone back while the client ran. No retry can succeed.
+    /// The error that every call returns once the ledger has gone back. No retry can succeed.
     #[doc(hidden)]
     pub fn error(&self) -> ClientError {
-        ClientError::went_back(self.found)
+        ClientError::Invalid(self.to_string())
     }
 }
 
 impl fmt::Display for LedgerWentBack {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.found >= self.proven {
-            return write!(
-                f,
-                "the ledger went back, as after a restore from backups, and has grown again to block {}; writes that \
-                 were proven to this client may be lost, so ask the operators",
-                self.found
-            );
-        }
         write!(
             f,
-            "the ledger went back, as after a restore from backups: it is at block {} now, and block {} was proven to \
-             this client before; later writes may be lost, so ask the operators (to accept it, remove {})",
+            "{WENT_BACK}, as after a restore from backups: at block {} it lacked what was proven to this client up to block {}, \
+             so writes may be lost and fencing tokens may repeat; ask the operators, and to accept the loss remove {} and \
+             restart this program and all that rely on it",
             self.found,
             self.proven,
             self.file.display()
@@ -95,6 +94,8 @@ pub(crate) struct ProvenHeight {
     /// The earliest time of the next write.
     due: Option<Instant>,
     went_back: Arc<OnceLock<LedgerWentBack>>,
+    /// Whether the file has had the loss. It is not written twice, since the user may have accepted it meanwhile.
+    is_loss_saved: bool,
 }
 
 impl ProvenHeight {
@@ -103,9 +104,11 @@ impl ProvenHeight {
         let mut path = session_file.as_os_str().to_owned();
         path.push(".height");
         let path = PathBuf::from(path);
-        let read = std::fs::File::open(&path).and_then(|mut file| read_height(&mut file, cluster));
-        let before = read.unwrap_or(0);
-        Self {
+        let read = std::fs::File::open(&path).and_then(|mut file| read_record(&mut file, cluster));
+        let record = read.unwrap_or_default();
+        let before = record.as_ref().map_or(0, |record| record.height);
+        let found = record.and_then(|record| record.went_back_to);
+        let loaded = Self {
             path,
             cluster,
             before,
@@ -113,7 +116,15 @@ impl ProvenHeight {
             highest: before,
             due: None,
             went_back: Arc::default(),
-        }
+            is_loss_saved: found.is_some(),
+        };
+        found.inspect(|found| loaded.note_loss(Sequence(*found)));
+        loaded
+    }
+
+    /// The loss that this process has noticed, or has found in the file.
+    pub(crate) fn loss(&self) -> Option<&LedgerWentBack> {
+        self.went_back.get()
     }
 
     /// The cell that is set when an answer shows that the ledger went back.
@@ -155,12 +166,12 @@ impl ProvenHeight {
 
     fn compare(&self, height: Sequence, least: u64) {
         if self.before > 0 && height.0 < least {
-            self.went_back.get_or_init(|| LedgerWentBack {
-                proven: Sequence(self.before),
-                found: height,
-                file: self.path.clone(),
-            });
+            self.note_loss(height);
         }
+    }
+
+    fn note_loss(&self, found: Sequence) {
+        self.went_back.get_or_init(|| self.describe(Loss { proven: Sequence(self.before), found }));
     }
 
     /// As [`Self::save`], but at most once a second: under load the height grows all the time.
@@ -171,40 +182,42 @@ impl ProvenHeight {
         }
     }
 
-    /// Writes the height if it grew, unless another process of the home has written a greater one.
+    /// Writes the loss, or else the height if it grew and no other process of the home has written a greater one.
     pub(crate) fn save(&mut self) {
-        if self.highest <= self.saved {
-            return;
-        }
-        match self.write() {
-            Ok(()) => self.saved = self.highest,
+        let (height, went_back_to) = match self.loss() {
+            Some(loss) if !self.is_loss_saved => (loss.proven.0, Some(loss.found.0)),
+            None if self.highest > self.saved => (self.highest, None),
+            Some(_) | None => return,
+        };
+        match self.write(&Record { cluster: self.cluster, height, went_back_to }) {
+            Ok(()) => (self.saved, self.is_loss_saved) = (height, went_back_to.is_some()),
             Err(error) => tracing::debug!(%error, path = %self.path.display(), "not written"),
         }
     }
 
-    fn write(&self) -> io::Result<()> {
+    fn write(&self, record: &Record) -> io::Result<()> {
         let mut options = OpenOptions::new();
         let mut file =
             options.read(true).write(true).create(true).truncate(false).open(&self.path)?;
         // Do not wait for another process that holds the lock: it may be suspended, and the next call tries again.
         conclave_system::lock::try_lock(&file)?;
-        if read_height(&mut file, self.cluster)? >= self.highest {
+        let rank = |it: &Record| (it.went_back_to.is_some(), it.height);
+        if read_record(&mut file, self.cluster)?.is_some_and(|old| rank(&old) >= rank(record)) {
             return Ok(());
         }
-        let record = Record { cluster: self.cluster, height: self.highest };
-        let text = serde_json::to_vec(&record).expect("two plain fields");
+        let text = serde_json::to_vec(record).expect("plain fields");
         file.rewind()?;
         file.write_all(&text)?;
         file.set_len(text.len() as u64)
     }
 }
 
-/// The height in the file; 0 if the file is empty, torn or another cluster's.
-fn read_height(file: &mut std::fs::File, cluster: Digest) -> io::Result<u64> {
+/// The content of the file; `None` if the file is empty, torn or another cluster's.
+fn read_record(file: &mut std::fs::File, cluster: Digest) -> io::Result<Option<Record>> {
     let mut bytes = Vec::new();
     file.take(FILE_BYTES_MAX).read_to_end(&mut bytes)?;
     let record = serde_json::from_slice::<Record>(&bytes).ok();
-    Ok(record.filter(|record| record.cluster == cluster).map_or(0, |record| record.height))
+    Ok(record.filter(|record| record.cluster == cluster))
 }
 
 #[cfg(test)]
@@ -245,6 +258,24 @@ mod tests {
         );
         proven.read(Sequence(499));
         assert!(proven.went_back().get().is_some());
+    }
+
+    #[test]
+    fn a_loss_outlasts_the_growth_of_the_ledger_until_the_file_is_removed() {
+        let directory = remembered(500);
+        let (mut noticing, mut unaware) = (load(&directory), load(&directory));
+        noticing.read(Sequence(20));
+        noticing.save();
+        unaware.read(Sequence(900));
+        unaware.save();
+        let mut later = load(&directory);
+        let loss = later.loss().cloned().unwrap();
+        assert_eq!((loss.proven, loss.found), (Sequence(500), Sequence(20)));
+
+        std::fs::remove_file(&loss.file).unwrap();
+        noticing.save();
+        later.save();
+        assert_eq!((load(&directory).loss(), load(&directory).before), (None, 0));
     }
 
     #[test]

@@ -171,8 +171,11 @@ impl Browser {
     /// Finds the replicas that serve queries, and learns from them how the members changed.
     ///
     /// # Errors
-    /// When no replica serves queries, or none of the home's own replicas votes.
+    /// When no replica serves queries, none of the home's own replicas votes, or [the ledger went back](Client::ledger_went_back).
     pub async fn open(client: &Client) -> Result<Self, BrowseError> {
+        if let Some(loss) = client.ledger_went_back() {
+            return Err(loss.error().into());
+        }
         client.catch_up().await;
         let mut browser = Self::new(client).await?;
         browser.learn_epochs().await?;

@@ -26,7 +26,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use super::common::json_input::check_json;
-use super::common::{Common, close, run_blocking};
+use super::common::{Common, run_blocking};
 use super::keys::get::Level;
 use super::output::{Failure, Format};
 use compare::plan::{Protocols, parse_faults};
@@ -129,7 +129,7 @@ impl Bench {
         // Its values are random, and no secrets.
         let client = client.with_consistency(consistency).with_public_prefix("");
         let measured = self.measure_spread(&client, consistency, common).await;
-        close(&client).await;
+        client.close().await;
         let report = measured?;
         match common.format(Format::Simple) {
             Format::Simple => report.print_lines()?,

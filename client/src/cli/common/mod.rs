@@ -38,7 +38,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use super::common::receipt_file::ReceiptTo;
-use super::output::{Failure, Format, warn};
+use super::output::{Failure, Format};
 
 /// The longest wait for the replicas' status. A replica that is up answers within milliseconds.
 pub(crate) const STATUS_TIMEOUT: Duration = Duration::from_millis(1500);
@@ -294,29 +294,16 @@ pub(super) async fn closing<T, E: Into<Failure>>(
     client: &Client,
     answer: impl Future<Output = Result<T, E>>,
 ) -> Result<T, Failure> {
-    let mut answer = std::pin::pin!(answer);
-    let answer = tokio::select! {
-        answer = &mut answer => {
-            close(client).await;
-            answer
-        }
-        // A watch or a lock may never end, so its warning cannot wait for that.
-        went_back = client.until_went_back() => {
-            warn(&went_back.to_string());
-            let answer = answer.await;
-            client.close().await;
-            answer
-        }
-    };
-    answer.map_err(E::into)
-}
-
-/// Closes the client, and prints a warning if the ledger went back.
-pub(super) async fn close(client: &Client) {
+    let answer = answer.await.map_err(E::into);
     client.close().await;
-    if let Some(went_back) = client.ledger_went_back() {
-        warn(&went_back.to_string());
-    }
+    answer.map_err(|mut failure| {
+        // A watch or a lock only learns that its client has stopped.
+        let loss = client.ledger_went_back().map(ToString::to_string);
+        if let Some(loss) = loss.filter(|loss| !failure.message.contains(loss)) {
+            failure.message = format!("{}; {loss}", failure.message);
+        }
+        failure
+    })
 }
 
 /// An entry as `get -w json` shows it.
