@@ -94,16 +94,16 @@ impl Driver {
     }
 
     pub(super) fn on_ordered(&mut self, caller: OrderCaller, result: Result<Box<Proven>, Failure>) {
-        let result = match result {
-            Ok(proven) => {
-                let proof = &proven.completion.proof;
-                if proof.request.key().number.is_salted() {
-                    self.proven.inherited(proof.block.header.height);
-                } else {
-                    self.proven.ordered(proof.block.header.height);
-                }
-                Ok(*proven)
+        if let Ok(proven) = &result {
+            let proof = &proven.completion.proof;
+            if proof.request.key().number.is_salted() {
+                self.proven.inherited(proof.block.header.height);
+            } else {
+                self.proven.ordered(proof.block.header.height);
             }
+        }
+        let result = match self.unless_went_back(result) {
+            Ok(proven) => Ok(*proven),
             Err(Failure::TimedOut { was_sent: false }) if self.files.is_crowded() => {
                 Err(ClientError::HomeBusy(self.sessions_max()))
             }
@@ -115,6 +115,7 @@ impl Driver {
     pub(super) fn on_read(&mut self, caller: ReadCaller, result: Result<Option<Agreed>, Failure>) {
         if let Ok(Some(Agreed { state, ceiling })) = &result
             && caller.consistency != Consistency::Stale
+            && !self.observes
         {
             if self.faults.replicas_may_lie() {
                 self.proven.quorum_read(state.height, *ceiling);
@@ -122,6 +123,7 @@ impl Driver {
                 self.proven.read(state.height);
             }
         }
+        let result = self.unless_went_back(result);
         let result = result.map_err(|failure| self.error(failure, caller.called, false));
         let _ = caller.reply.send(result.map(|agreed| agreed.map(|it| it.state)));
     }
@@ -134,10 +136,19 @@ impl Driver {
         if let (Freshness::Linearizable, Ok(Some(Ok(paged)))) = (read.freshness, &result) {
             self.proven.read(paged.tip.height);
         }
-        let _ = read.reply.send(match result {
+        let _ = read.reply.send(match self.unless_went_back(result) {
             Ok(outcome) => outcome.transpose().map_err(CallFailure::from),
             Err(failure) => Err(self.error(failure, read.called, false).into()),
         });
+    }
+
+    /// Withholds a result from a ledger that went back, which this very result may have shown.
+    fn unless_went_back<T>(&mut self, result: Result<T, Failure>) -> Result<T, Failure> {
+        self.halt_after_loss();
+        if self.halted.is_some() && result.is_ok() {
+            return Err(Failure::Aborted { was_sent: true });
+        }
+        result
     }
 
     /// Milliseconds are rounded down, and a call must not end before its deadline.

@@ -26,7 +26,7 @@ pub(crate) struct Known {
     pub(crate) signing: Signing,
     /// See [`Driver::distance`].
     pub(crate) distance: Duration,
-    /// Set once the ledger went back while this client ran.
+    /// Set once the ledger went back.
     pub(crate) halted: Option<LedgerWentBack>,
 }
 

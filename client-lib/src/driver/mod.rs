@@ -113,7 +113,7 @@ pub(crate) struct Driver {
     files: SessionFiles,
     /// The highest block that was proven to this home.
     proven: ProvenHeight,
-    /// Set once the ledger went back while this client ran.
+    /// Set once the ledger went back.
     halted: Option<LedgerWentBack>,
     /// Why calls were last aborted, unless the client is halted or closed.
     rejection: Option<Rejection>,
@@ -192,6 +192,7 @@ impl Driver {
             dirty: false,
         };
         driver.connect_to_members()?;
+        driver.halt_after_loss();
         Ok(driver)
     }
 
@@ -355,11 +356,19 @@ impl Driver {
         }
     }
 
+    /// Halts if the home's record shows that the ledger went back.
+    fn halt_after_loss(&mut self) {
+        if let Some(loss) = self.proven.loss() {
+            self.halt(loss.clone());
+        }
+    }
+
     /// Ends all watches, and has all calls fail from now on.
     fn halt(&mut self, why: LedgerWentBack) {
         if self.halted.is_none() {
             self.core.halt();
             self.proven.went_back().get_or_init(|| why.clone());
+            self.proven.save();
             self.known.send_modify(|known| known.halted = Some(why.clone()));
             self.halted = Some(why);
             self.end_streams();
