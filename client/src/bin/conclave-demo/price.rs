@@ -234,6 +234,10 @@ impl Story {
                 (usize::from(leads.0) == liar && others + 1 == rows.len()).then_some(())
             })
             .await?;
+        // A home that remembers later blocks than the liar has would notice the lie. It may have no such record yet.
+        let _ = std::fs::remove_file(
+            cluster.genesis.with_file_name("client1").join("session.json.height"),
+        );
         // A new client trusts the replica that claims the newest term.
         let client = cluster.new_client(1)?;
         let load = Writers::start(&client, keys);
