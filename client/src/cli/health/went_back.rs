@@ -1,4 +1,4 @@
-//! Finds out whether the ledger is shorter than when this home last used it.
+//! Finds out whether the ledger has lost blocks that were proven to this home.
 
 use conclave_client_lib::client::DetailedStatus;
 use conclave_client_lib::for_cli::proven_height;
@@ -10,12 +10,11 @@ use crate::cli::common::Common;
 pub(super) async fn check(rows: &[DetailedStatus], common: &Common) -> Option<Finding> {
     let home = common.home_of_client_or_node().ok()?;
     let proven = proven_height(&home);
-    if rows.iter().any(|row| row.replica.status.as_ref().is_ok_and(|it| it.height >= proven)) {
-        return None;
-    }
-    // The status may just be older than the home's last write. Only a linearizable read can tell.
     let client = common.connect().ok()?;
-    let _ = client.get(&[0]).await;
+    if !rows.iter().any(|row| row.replica.status.as_ref().is_ok_and(|it| it.height >= proven)) {
+        // The status may just be older than the home's last write. Only a linearizable read can tell.
+        let _ = client.get(&[0]).await;
+    }
     client.close().await;
     client.ledger_went_back().map(|loss| Finding {
         severity: Severity::Impaired,
