@@ -270,6 +270,16 @@ impl Cluster {
         self.base().join(format!("client{client}"))
     }
 
+    /// Accepts for all clients and owners that the ledger went back.
+    ///
+    /// # Panics
+    /// If the disk refuses.
+    pub fn accept_loss(&self) {
+        let base = self.base().to_string_lossy().into_owned();
+        command::run(Path::new("find"), [&base, "-name", "session.json.height", "-delete"])
+            .succeeds();
+    }
+
     /// Runs `conclave` as a client.
     #[track_caller]
     pub fn conclave(&self, client: usize, arguments: &[&str]) -> Outcome {

@@ -236,6 +236,7 @@ fn the_mirror_equals_the_ledger_after_kills_and_compaction_and_notices_a_restore
     drop((mirror, served));
     cluster.stop_all();
     cluster.nodes.iter().zip(&copies).for_each(|(node, copy)| node.restore(copy));
+    cluster.accept_loss();
     cluster.start_all();
     cluster.wait_ready();
     let _served = gateway(&cluster, 2, &address.to_string());

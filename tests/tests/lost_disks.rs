@@ -262,7 +262,7 @@ fn status_does_not_advise_to_wait_if_more_than_f_replicas_lost_their_journals() 
 }
 
 #[test]
-fn a_client_says_that_all_replicas_were_restored_from_backups() {
+fn after_all_replicas_were_restored_from_backups_a_home_fails_until_it_accepts_the_loss() {
     let mut cluster = Cluster::start();
     cluster.conclave(0, &["put", "ship", "at sea"]).succeeds();
     cluster.stop_all();
@@ -282,11 +282,32 @@ fn a_client_says_that_all_replicas_were_restored_from_backups() {
     }
     cluster.start_all();
     cluster.wait_ready();
-    let read = cluster.conclave(0, &["get", "ship"]).succeeds();
-    assert!(read.stdout.contains("at sea\n"), "{}", read.stdout);
-    assert!(read.stderr.contains("the ledger went back"), "{}", read.stderr);
-    let stranger = cluster.conclave(1, &["get", "ship"]).succeeds();
-    assert_eq!(stranger.stderr, "", "a client that never saw a higher block gives no warning");
+    let record = cluster.client_home(0).join("session.json.height");
+    let (unaware, path) =
+        (std::fs::read(&record).expect("a proven height"), record.to_string_lossy());
+    let refused = |line: &str| {
+        let outcome = cluster.conclave(0, &Vec::from_iter(line.split(' ')));
+        assert!(outcome.code != 0 && outcome.stdout.is_empty(), "{line}: {outcome:?}");
+        outcome.says(&["the ledger went back", &path]);
+    };
+    let reads = ["get ship", "get s --prefix", "watch ship", "history ship", "get ship --at now"];
+    for line in reads {
+        // Each command has to notice the loss by itself.
+        std::fs::write(&record, &unaware).expect("our own file");
+        refused(line);
+    }
+    // A client that never saw a higher block cannot know, and makes the ledger longer than it ever was.
+    for _ in 0..8 {
+        assert_eq!(cluster.conclave(1, &["put", "other", "1"]).succeeds().stderr, "");
+    }
+    let others =
+        ["put ship lost", "lock l -- echo held", "block 1", "get ship --consistency stale"];
+    reads.into_iter().chain(others).for_each(refused);
+    cluster.conclave(0, &["status"]).succeeds();
+    assert!(cluster.conclave(0, &["doctor"]).exits(5).stdout.contains("the ledger went back"));
+
+    std::fs::remove_file(&record).expect("our own file");
+    assert_eq!(cluster.conclave(0, &["get", "ship"]).succeeds().stdout, "ship\nat sea\n");
 }
 
 /// Exchanges the journal of a stopped replica with what lies under this name, as mounting a disk or failing to does.

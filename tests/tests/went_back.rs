@@ -88,7 +88,8 @@ fn clients_notice_a_restore_but_not_a_restart(setup: &Setup) {
         let said = cluster.conclave(0, &["doctor"]).stdout;
         if said.contains("the ledger went back") { Ok(()) } else { Err(said) }
     });
-    let _later = start(&cluster, "later", "watch k");
+    let mut later = start(&cluster, "later", "watch k");
+    assert_ne!(later.ends(), Some(0));
     says_so(&cluster, "later");
 
     while cluster.height() <= height {
