@@ -105,6 +105,7 @@ fn a_mirror_refuses_a_table_that_is_not_its_own_and_a_ledger_that_went_back() {
         sh(&cluster, &format!("for i in $(seq {growth}); do client 0 put other $i; done"))
             .succeeds();
         once(&cluster, &postgres, "t/").exits(4).says(&["went back", "--reload"]);
+        cluster.accept_loss();
     }
     once(&cluster, &postgres, "t/ --reload").succeeds();
     assert_eq!(rows(&cluster, &postgres, "t"), 1);
@@ -132,7 +133,7 @@ fn a_running_mirror_notices_a_restore_that_it_has_slept_through() {
     cluster.stop_all();
     sh(&cluster, "rm -r net/node?; mv backup/* net").succeeds();
     cluster.start_all();
-    sh(&cluster, "for i in $(seq 20); do client 0 put t/$i 1; done").succeeds();
+    sh(&cluster, "for i in $(seq 20); do client 1 put t/$i 1; done").succeeds();
     mirror.signal(Signal::CONT);
     assert_eq!(mirror.ends(), Some(4), "{}", mirror.output());
     assert_eq!(postgres.sql("SELECT key FROM t"), "t/lost");
