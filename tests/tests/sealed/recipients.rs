@@ -166,6 +166,7 @@ fn a_restore_readmits_no_recipient_unnoticed() {
     cluster.conclave(0, &["--timeout", "60s", "put", "deals/1", "one"]).succeeds();
     cluster.stop_all();
     cluster.nodes.iter().zip(&copies).for_each(|(node, copy)| node.restore(copy));
+    cluster.accept_loss();
     cluster.start_all();
     cluster.wait_ready();
 

@@ -52,6 +52,7 @@ fn after_a_restore_neither_sealed_key_nor_a_new_seal_goes_back() {
         .succeeds();
     cluster.stop_all();
     cluster.nodes.iter().zip(&copies).for_each(|(node, copy)| node.restore(copy));
+    cluster.accept_loss();
     cluster.start_all();
     cluster.wait_ready();
 
