@@ -138,20 +138,22 @@ fn a_table_of_keys_only_has_no_values() {
 }
 
 #[test]
-fn a_listing_says_when_its_pages_come_from_several_heights() {
+fn a_listing_whose_pages_come_from_several_heights_fails_unless_that_is_accepted() {
     let cluster = Sequencer::start(CORRECT);
     for key in ["a", "b"] {
         prints(&fed(&cluster, &["put", key, "--stdin"], &vec![b'v'; 600 << 10]), "OK\n");
     }
     // Each linearizable read is ordered here, so each page has a height of its own.
     for more in ["--keys-only", "--count-only", "--order=descend"] {
-        let output = run(&cluster, &["get", "", "--prefix", "-w", "json", more]);
+        let output = run(&cluster, &["get", "", "--prefix", "-w", "json", more, "--accept-mixed"]);
         let listing = json(&output);
         let (lowest, highest) = (&listing["heights"]["lowest"], &listing["heights"]["highest"]);
         assert!(lowest.as_u64() < highest.as_u64() && *highest == listing["height"], "{more}");
-        fails(&output, 0, &format!("read at heights {lowest} to {highest}"));
+        assert!(output.status.success(), "{}", stderr(&output));
+        fails(&run(&cluster, &["get", "", "--prefix", more]), 4, "--accept-mixed");
     }
-    fails(&run(&cluster, &["get", "", "--prefix", "--keys-only"]), 0, "may show in part");
+    fails(&fed(&cluster, &["txn"], b"\nget a c\n"), 1, "more keys than fit in one reply");
+    assert!(fed(&cluster, &["txn"], b"\nget a c --limit=1\n").status.success());
     let one_page = run(&cluster, &["get", "a", "--prefix", "--keys-only", "-w", "json"]);
     assert_eq!(json(&one_page)["heights"]["lowest"], json(&one_page)["height"]);
     assert_eq!(stderr(&one_page), "");
@@ -174,8 +176,8 @@ fn keys_of_the_greatest_length_are_read_over_several_answers() {
         let key = letter.repeat(limit);
         prints(&fed(&cluster, &["put", &key, "--stdin"], &value), "OK\n");
     }
-    prints(&run(&cluster, &["get", "", "--prefix", "--count-only"]), "5\n");
-    let all = json(&run(&cluster, &["get", "", "--prefix", "-w", "json"]));
+    prints(&run(&cluster, &["get", "", "--prefix", "--count-only", "--accept-mixed"]), "5\n");
+    let all = json(&run(&cluster, &["get", "", "--prefix", "--accept-mixed", "-w", "json"]));
     assert_eq!((all["entries"].as_array().map(Vec::len), &all["more"]), (Some(5), &false.into()));
 }
 
@@ -301,7 +303,7 @@ fn a_receipt_proves_all_of_a_range_or_nothing_is_printed() {
     }
     let file = cluster.testnet.clients[0].join("receipt.json");
     let receipt = &*file.to_string_lossy();
-    for more in [&[][..], &["-w", "json"], &["--order", "descend"], &["--count-only"]] {
+    for more in [&[][..], &["-w", "json"], &["--order", "descend"]] {
         for to in [receipt, "-"] {
             let range = ["get", "", "--prefix", "--timeout", "2m", "--receipt", to];
             let range = [&range[..], more].concat();
@@ -310,11 +312,12 @@ fn a_receipt_proves_all_of_a_range_or_nothing_is_printed() {
             assert!(output.stdout.is_empty() && !file.exists(), "{range:?}");
         }
     }
-    let one = run(
-        &cluster,
-        &["get", "", "--prefix", "--keys-only", "--limit", "1", "--receipt", receipt],
-    );
-    prints(&one, "a\n");
+    let one = ["get", "", "--prefix", "--limit", "1", "--receipt", receipt];
+    for hiding in ["--keys-only", "--count-only"] {
+        fails(&run(&cluster, &[&one[..], &[hiding]].concat()), 3, "has the values too");
+        assert!(!file.exists(), "{hiding}");
+    }
+    prints(&run(&cluster, &one), &format!("a\n{}\n", "v".repeat(value.len())));
     let genesis = cluster.testnet.genesis_path.to_string_lossy();
     let verified = run(&cluster, &["receipt", "verify", receipt, "--genesis", &genesis]);
     assert_eq!(verified.status.code(), Some(0), "{}", stderr(&verified));

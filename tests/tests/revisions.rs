@@ -10,7 +10,7 @@ use conclave_consensus::execution::kv::call::{
 };
 use conclave_tests::{Cluster, Setup, binaries};
 use std::io::Read as _;
-use std::process::{Command, Stdio};
+use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
 /// Four such values take two pages.
@@ -23,7 +23,7 @@ fn a_quorum_proves_pages_of_one_revision_also_while_a_replica_is_down() {
     let backup = (cluster.primary() + 1) % 4;
     cluster.nodes[backup].kill();
     the_library_reads_one_revision(&cluster);
-    the_command_lists_on_after_a_compaction(&cluster);
+    the_command_lists_on_after_a_compaction_only_if_asked_to(&cluster);
 }
 
 #[test]
@@ -31,7 +31,7 @@ fn a_leader_serves_pages_of_one_revision() {
     let cluster = Cluster::start_with(&Setup::raft());
     the_commands_read_and_compact_revisions(&cluster);
     the_library_reads_one_revision(&cluster);
-    the_command_lists_on_after_a_compaction(&cluster);
+    the_command_lists_on_after_a_compaction_only_if_asked_to(&cluster);
 }
 
 fn the_commands_read_and_compact_revisions(cluster: &Cluster) {
@@ -71,23 +71,31 @@ fn the_commands_read_and_compact_revisions(cluster: &Cluster) {
 }
 
 /// The first page fills the pipe, so the command asks for the second one only after the compaction.
-fn the_command_lists_on_after_a_compaction(cluster: &Cluster) {
+fn list_across_a_compaction(cluster: &Cluster, options: &[&str]) -> Output {
     let run = |line: &str| {
         let words = ["--timeout", "1m"].into_iter().chain(line.split(' '));
         cluster.conclave(0, &words.collect::<Vec<_>>()).succeeds()
     };
     let mut command = Command::new(binaries::conclave());
     command.arg("--home").arg(cluster.client_home(0)).stdout(Stdio::piped());
-    command.args(["--timeout", "1m", "-w", "json", "get", "b/", "--prefix"]);
-    let mut get = command.spawn().expect("the program starts");
+    command.args(["--timeout", "1m", "-w", "json", "get", "b/", "--prefix"]).args(options);
+    let mut get = command.stderr(Stdio::piped()).spawn().expect("the program starts");
     let (mut pipe, mut output) = (get.stdout.take().expect("a pipe"), vec![0_u8; 1]);
     pipe.read_exact(&mut output).expect("the first page");
     run("put s/4 new");
     let now = run("get s/4 -w json").json()["revision"].as_u64().expect("a revision");
     run(&format!("compact {now}"));
     pipe.read_to_end(&mut output).expect("the other pages");
-    assert!(get.wait().expect("our own child").success());
-    let listed: serde_json::Value = serde_json::from_slice(&output).expect("JSON");
+    Output { stdout: output, ..get.wait_with_output().expect("our own child") }
+}
+
+fn the_command_lists_on_after_a_compaction_only_if_asked_to(cluster: &Cluster) {
+    let refused = list_across_a_compaction(cluster, &[]);
+    assert_eq!(refused.status.code(), Some(4));
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("--accept-mixed"));
+    let mixed = list_across_a_compaction(cluster, &["--accept-mixed"]);
+    assert!(mixed.status.success());
+    let listed: serde_json::Value = serde_json::from_slice(&mixed.stdout).expect("JSON");
     assert_eq!(listed["count"], 6);
     assert_ne!(listed["heights"]["lowest"], listed["heights"]["highest"]);
     assert!(listed["revision"].is_null(), "the keys show no single revision");

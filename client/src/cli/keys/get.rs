@@ -14,7 +14,7 @@ use conclave_consensus::clients::frames::page_wire::PageQuery;
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::execution::kv::call::{KeyRange, Range, Revision};
+use conclave_consensus::execution::kv::call::{CallError, KeyRange, Range, Revision};
 use conclave_consensus::execution::kv::{KeyValue, prefix_end};
 use serde_json::{Value, json};
 use std::ffi::OsString;
@@ -84,6 +84,9 @@ pub(crate) struct Get {
     #[arg(long, value_name = "FILE")]
     #[arg(conflicts_with_all = ["end", "prefix", "from_key", "keys_only", "count_only", "print_value_only"])]
     out: Option<PathBuf>,
+    /// Goes on if the keys cannot all be read from one state, although a transaction may then show in part
+    #[arg(long, conflicts_with_all = ["rev", "at"])]
+    accept_mixed: bool,
     /// Exits with 1 if there is no such key
     #[arg(long)]
     require: bool,
@@ -196,7 +199,9 @@ impl Get {
         }
         if (self.keys_only || self.count_only) && (self.receipt.is_wanted() || self.proof.is_some())
         {
-            warn("the file has the values too, although they are not printed");
+            return Err(Failure::invalid(
+                "a receipt or proof always has the values too; leave out --keys-only or --count-only if its readers may see them",
+            ));
         }
         let format = common.format(Format::Simple);
         let started = Instant::now();
@@ -276,7 +281,7 @@ impl Get {
             count_only: self.count_only,
             ..Range::new(keys)
         };
-        KeySource::at_revision(client, PageQuery::first(&range), limit)
+        KeySource::at_revision(client, PageQuery::first(&range), limit, self.accept_mixed)
     }
 
     async fn read_key(
@@ -366,15 +371,15 @@ impl Get {
         source: KeySource<'_>,
     ) -> Result<usize, Failure> {
         let printed = !receipt.takes_stdout();
-        let Read { count, heights, last } = if self.count_only || !printed {
-            let read = receipt.closing(client, read(client, source, |_| None)).await?;
+        let Read { count, last, .. } = if self.count_only || !printed {
+            let read = receipt.closing(client, self.read(client, source, |_| None)).await?;
             if printed {
                 print_aside(count_text(format, &read)).await?;
             }
             read
         } else if self.is_sorted() || format == Format::Table {
             let mut keys = Vec::new();
-            let reading = read(client, source, |page| {
+            let reading = self.read(client, source, |page| {
                 keys.extend(page);
                 None
             });
@@ -393,13 +398,6 @@ impl Get {
         } else {
             receipt.closing(client, self.stream(format, client, source)).await?
         };
-        if heights.start() != heights.end() {
-            warn(&format!(
-                "these keys took several replies, which were read at heights {} to {}: a transaction between those heights may show in part",
-                heights.start(),
-                heights.end()
-            ));
-        }
         receipt.write_text(last.receipt).await?;
         Ok(count)
     }
@@ -412,7 +410,7 @@ impl Get {
         source: KeySource<'_>,
     ) -> Result<Read, Failure> {
         let mut first = true;
-        let reading = read(client, source, |page| {
+        let reading = self.read(client, source, |page| {
             let start = std::mem::take(&mut first);
             if format == Format::Simple {
                 return Some(self.lines(&page));
@@ -425,6 +423,48 @@ impl Get {
             print_aside(end_json(&read)).await?;
         }
         Ok(read)
+    }
+
+    /// Reads all pages, and prints what `show` returns for each of them until nobody reads the output any more.
+    async fn read(
+        &self,
+        client: &Client,
+        mut source: KeySource<'_>,
+        mut show: impl FnMut(Vec<Key>) -> Option<Vec<u8>>,
+    ) -> Result<Read, Failure> {
+        let mut count = 0;
+        let mut last: Option<Origin> = None;
+        let (mut lowest, mut highest) = (u64::MAX, 0);
+        loop {
+            let part = match source.next().await {
+                Err(CallFailure::Refused(CallError::Compacted { .. }))
+                    if self.revision().is_none() && !self.accept_mixed =>
+                {
+                    return Err(mixed("its revision was compacted while it was read"));
+                }
+                part => part?,
+            };
+            let Some(part) = part else { break };
+            let part = part.with_protection(client);
+            count += part.count;
+            // A stale transaction may return a later page from an earlier height.
+            (lowest, highest) = (lowest.min(part.origin.height), highest.max(part.origin.height));
+            if lowest != highest && !self.accept_mixed {
+                return Err(mixed(&format!(
+                    "its pages were read at heights {lowest} and {highest}"
+                )));
+            }
+            last = Some(part.origin);
+            if let Some(text) = show(part.keys)
+                && !print_aside(text).await?
+            {
+                break;
+            }
+        }
+        let mut last = last.ok_or_else(no_reply)?;
+        // A watch that began after the last page's revision would miss changes of the earlier pages.
+        last.revision = last.revision.filter(|_| lowest == highest);
+        Ok(Read { count, heights: lowest..=highest, last })
     }
 
     /// Sorts all entries and cuts them at the limit; returns whether any were left out.
@@ -495,31 +535,11 @@ impl Get {
     }
 }
 
-/// Reads all pages, and prints what `show` returns for each of them until nobody reads the output any more.
-async fn read(
-    client: &Client,
-    mut source: KeySource<'_>,
-    mut show: impl FnMut(Vec<Key>) -> Option<Vec<u8>>,
-) -> Result<Read, Failure> {
-    let mut count = 0;
-    let mut last: Option<Origin> = None;
-    let (mut lowest, mut highest) = (u64::MAX, 0);
-    while let Some(part) = source.next().await? {
-        let part = part.with_protection(client);
-        count += part.count;
-        // A stale transaction may return a later page from an earlier height.
-        (lowest, highest) = (lowest.min(part.origin.height), highest.max(part.origin.height));
-        last = Some(part.origin);
-        if let Some(text) = show(part.keys)
-            && !print_aside(text).await?
-        {
-            break;
-        }
-    }
-    let mut last = last.ok_or_else(no_reply)?;
-    // A watch that began after the last page's revision would miss changes of the earlier pages.
-    last.revision = last.revision.filter(|_| lowest == highest);
-    Ok(Read { count, heights: lowest..=highest, last })
+fn mixed(reason: &str) -> Failure {
+    let message = format!(
+        "the listing is incomplete, because {reason}; try again, or give --accept-mixed if a transaction may show in part"
+    );
+    Failure::new(ExitCode::Refused, message)
 }
 
 fn no_reply() -> Failure {

@@ -26,8 +26,8 @@ pub(crate) enum KeySource<'a> {
         pages: listing::Pages<'a>,
         /// The most keys that are still to be returned.
         left: usize,
-        /// Whether the user named no revision. Keys that were printed cannot be read again, so the rest may be newer.
-        is_current: bool,
+        /// Whether the rest of the keys may be read at a newer revision if this one is compacted.
+        may_mix: bool,
     },
 }
 
@@ -59,13 +59,17 @@ pub(crate) struct Key {
 
 impl<'a> KeySource<'a> {
     /// The keys that a query selects, `limit` of them at most.
-    pub(crate) fn at_revision(client: &'a Client, query: PageQuery, limit: Option<u32>) -> Self {
+    pub(crate) fn at_revision(
+        client: &'a Client,
+        query: PageQuery,
+        limit: Option<u32>,
+        may_mix: bool,
+    ) -> Self {
         // One more shows whether the limit leaves any out.
         let entries_max = limit.map_or(query.entries_max, |limit| u64::from(limit) + 1);
-        let is_current = query.revision.is_none();
         let pages = client.pages(PageQuery { entries_max, counts: entries_max == 0, ..query });
         let left = limit.map_or(usize::MAX, |limit| limit as usize);
-        Self::AtRevision { pages, left, is_current }
+        Self::AtRevision { pages, left, may_mix }
     }
 
     /// The next part; `None` after the last one. Even an empty range has one.
@@ -76,10 +80,10 @@ impl<'a> KeySource<'a> {
                     Part::of_transaction(entries, more, &committed)
                 })
             }
-            Self::AtRevision { pages, left, is_current: true } => {
+            Self::AtRevision { pages, left, may_mix: true } => {
                 pages.next_despite_compaction().await?.map(|paged| Part::of_page(paged, left))
             }
-            Self::AtRevision { pages, left, is_current: false } => {
+            Self::AtRevision { pages, left, may_mix: false } => {
                 pages.next().await?.map(|paged| Part::of_page(paged, left))
             }
         })

@@ -79,14 +79,7 @@ impl Txn {
             common.wrote_nothing();
         }
         receipt.write(&committed).await?;
-        for (operation, result) in ran.iter().zip(&committed.results) {
-            if is_cut(operation, result) {
-                warn(&format!(
-                    "{} has more keys than fit in one reply; `conclave get --prefix` prints them all",
-                    printable(&describe(operation))
-                ));
-            }
-        }
+        let cut = ran.iter().zip(&committed.results).position(|(it, result)| is_cut(it, result));
         let outcome = if committed.succeeded { "SUCCESS" } else { "FAILURE" };
         let json = |(operation, result): (_, &mut OperationResult)| {
             let mut json = result_json(operation, result);
@@ -119,6 +112,13 @@ impl Txn {
             }
         };
         print_aside(text).await?;
+        if let Some(index) = cut {
+            let message = format!(
+                "{} has more keys than fit in one reply; give it a --limit that fits, or read them all with `conclave get`",
+                printable(&describe(&ran[index]))
+            );
+            return Err(Failure::new(ExitCode::Error, message));
+        }
         Ok(ExitCode::Ok)
     }
 
