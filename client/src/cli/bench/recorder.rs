@@ -4,9 +4,11 @@
 //! out those that were under way at the end would leave out the slowest. In an open loop "meant to
 //! start" is its place in the schedule, so that waiting behind a stalled cluster is latency too.
 
+use conclave_config::ExitCode;
 use std::time::{Duration, Instant};
 
 use super::histogram::Latencies;
+use crate::cli::output::Failure;
 
 /// The time that is measured: an operation counts if its intended start lies in it.
 #[derive(Debug, Clone, Copy)]
@@ -44,6 +46,7 @@ pub struct Recorder {
     window: Window,
     latencies: Latencies,
     operations: u64,
+    committed: u64,
     errors: u64,
     unsent: u64,
     last: Instant,
@@ -54,7 +57,15 @@ impl Recorder {
     #[must_use]
     pub fn new(window: Window) -> Self {
         let latencies = Latencies::default();
-        Self { window, latencies, operations: 0, errors: 0, unsent: 0, last: window.start }
+        Self {
+            window,
+            latencies,
+            operations: 0,
+            committed: 0,
+            errors: 0,
+            unsent: 0,
+            last: window.start,
+        }
     }
 
     /// Records the end of a transaction of `operations` operations.
@@ -65,6 +76,7 @@ impl Recorder {
         match ended {
             Ended::Committed => {
                 self.operations += operations;
+                self.committed += 1;
                 self.latencies.record(now.saturating_duration_since(intended));
                 self.last = self.last.max(now);
             }
@@ -91,6 +103,27 @@ impl Recorder {
     #[must_use]
     pub fn errors(&self) -> u64 {
         self.errors
+    }
+
+    /// Fails if there was no reply at all, or if most transactions failed: the figures would describe only the exceptions.
+    pub(super) fn verdict(&self, first_failure: Option<&str>) -> Result<(), Failure> {
+        let Self { committed, errors, .. } = *self;
+        let message = match first_failure {
+            None if committed == 0 => {
+                return Err(Failure::invalid(
+                    "no transaction got a reply within the measurement; give it a longer --duration",
+                ));
+            }
+            Some(why) if committed == 0 => format!("no transaction got a reply: {why}"),
+            Some(why) if errors > committed => {
+                format!(
+                    "{errors} of {} transactions failed, the first with: {why}",
+                    errors + committed
+                )
+            }
+            Some(_) | None => return Ok(()),
+        };
+        Err(Failure::new(ExitCode::Unreachable, message))
     }
 
     /// Scheduled transactions that never started.
@@ -179,5 +212,17 @@ mod tests {
         recorder.unsent(now + MS * 2000, now + MS * 3000);
         assert_eq!((recorder.unsent_count(), recorder.operations()), (1, 0));
         assert!(recorder.latencies().max_ms() >= 899.0);
+    }
+
+    #[test]
+    fn a_measurement_fails_by_its_transactions_however_many_operations_they_have() {
+        let now = Instant::now();
+        let mut recorder = Recorder::new(Window::new(now, Duration::ZERO, Duration::from_secs(1)));
+        recorder.record(now, now, 100, Ended::Committed);
+        recorder.record(now, now, 100, Ended::Failed);
+        assert!(recorder.verdict(None).is_ok());
+        recorder.record(now, now, 100, Ended::Failed);
+        let failure = recorder.verdict(Some("no reply")).unwrap_err();
+        assert_eq!(failure.message, "2 of 3 transactions failed, the first with: no reply");
     }
 }

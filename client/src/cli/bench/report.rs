@@ -257,18 +257,8 @@ impl Report {
         }
     }
 
-    /// A measurement without a single answer is a failure.
+    /// Fails if the figures do not describe the load.
     pub(super) fn ended(&self) -> Result<ExitCode, Failure> {
-        if self.recorder.operations() > 0 {
-            return Ok(ExitCode::Ok);
-        }
-        Err(match &self.first_failure {
-            Some(why) => {
-                Failure::new(ExitCode::Unreachable, format!("no transaction got a reply: {why}"))
-            }
-            None => Failure::invalid(
-                "no transaction got a reply within the measurement; give it a longer --duration",
-            ),
-        })
+        self.recorder.verdict(self.first_failure.as_deref()).map(|()| ExitCode::Ok)
     }
 }

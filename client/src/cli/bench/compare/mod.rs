@@ -26,7 +26,7 @@ use super::runner::testnet::Testnet;
 use super::runner::{Runner, alternate};
 use crate::cli::cluster::node::node_binary;
 use crate::cli::common::Common;
-use crate::cli::output::{Failure, Format, print, print_json, warn};
+use crate::cli::output::{Failure, Format, print, print_json};
 use plan::{Protocols, replicas};
 use result::{Comparison, Decision, LoadShape, Side, Turn};
 
@@ -44,6 +44,7 @@ pub(super) async fn run(
     let binary = node_binary()?;
     let runner = Runner::new(&bench.out.clone().unwrap_or_else(std::env::temp_dir))?;
     note_build();
+    let mut missing = Vec::new();
     let comparison = Comparison {
         version: env!("CARGO_PKG_VERSION"),
         build: BUILD,
@@ -59,9 +60,9 @@ pub(super) async fn run(
             duration_s: bench.duration.as_secs_f64(),
         },
         sides: sides(protocols, bench.faults),
-        turns: turns(bench, protocols, &binary, &runner).await?,
+        turns: turns(bench, protocols, &binary, &runner, &mut missing).await?,
         decisions: match bench.out {
-            Some(_) => decisions(protocols, &binary, &runner).await?,
+            Some(_) => decisions(protocols, &binary, &runner, &mut missing).await?,
             None => Vec::new(),
         },
     };
@@ -78,6 +79,10 @@ pub(super) async fn run(
             }
         }
     }
+    if !missing.is_empty() {
+        let message = format!("the comparison lacks these figures:\n  {}", missing.join("\n  "));
+        return Err(Failure::new(ExitCode::Error, message));
+    }
     Ok(ExitCode::Ok)
 }
 
@@ -87,6 +92,7 @@ async fn turns(
     protocols: &[Algorithm],
     binary: &Path,
     runner: &Runner,
+    missing: &mut Vec<String>,
 ) -> Result<Vec<Turn>, Failure> {
     let steps = plan::steps(bench.clients, bench.out.is_some()).into_iter();
     let cases: Vec<(u32, usize)> =
@@ -106,9 +112,9 @@ async fn turns(
             progress.set_message(format!("{protocol}: {clients} clients with one replica dead"));
             match turn::step(bench, &testnet, clients).await {
                 Ok(step) => turn.degraded = Some(step),
-                Err(failure) => progress.suspend(|| {
-                    warn(&format!("{protocol} with one replica dead: {}", failure.message))
-                }),
+                Err(failure) => {
+                    missing.push(format!("{protocol} with one replica dead: {failure}"))
+                }
             }
         }
         progress.inc(1);
@@ -122,6 +128,7 @@ async fn decisions(
     protocols: &[Algorithm],
     binary: &Path,
     runner: &Runner,
+    missing: &mut Vec<String>,
 ) -> Result<Vec<Decision>, Failure> {
     let sizes = plan::sizes(protocols);
     let progress = progress(sizes.len() as u64);
@@ -137,7 +144,7 @@ async fn decisions(
         // A machine that cannot carry the largest cluster still gives all other figures.
         match measured.await {
             Ok(decision) => decisions.push(decision),
-            Err(failure) => progress.suspend(|| warn(&format!("{what}: {}", failure.message))),
+            Err(failure) => missing.push(format!("{what}: {failure}")),
         }
         progress.inc(1);
     }

@@ -167,11 +167,7 @@ impl Testnet {
         };
         let ((signed_before, before), (signed_after, after)) = tokio::join!(at_start, at_end);
         let Measured { recorder, first_failure } = load.finish()?;
-        if recorder.operations() == 0 {
-            let why = first_failure.unwrap_or_else(|| "give it a longer --duration".into());
-            let message = format!("no request got a reply: {why}");
-            return Err(Failure::new(ExitCode::Unreachable, message));
-        }
+        recorder.verdict(first_failure.as_deref())?;
         let counters = before.zip(after);
         Ok(Measurement {
             mean_bundle: mean_bundle(signed_before, signed_after),
