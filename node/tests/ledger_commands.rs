@@ -633,8 +633,10 @@ fn a_diff_of_two_heights_compares_the_states_or_says_that_it_cannot() {
     let mut batch = WriteBatch::default();
     batch.delete(Table::Bodies, 7_u64.to_be_bytes());
     cluster.open(1).write(batch, Durability::Synced).unwrap();
-    let (_, report) = json(cluster.path(), DIFF);
+    let (code, report) = json(cluster.path(), DIFF);
     assert!(report["same"].is_null() && report.to_string().contains("not compared"), "{report}");
+    assert_eq!(code, ExitCode::Refused);
+    assert_eq!(json(cluster.path(), &format!("{DIFF} --accept-incomplete")).0, ExitCode::Ok);
 }
 
 #[test]

@@ -83,12 +83,24 @@ fn keys(lines: &str) -> String {
 }
 
 fn exported_keys(cluster: &Cluster) -> String {
-    keys(&run(cluster.path(), "ledger export --state --home @/net/node0").unwrap().1)
+    keys(
+        &run(cluster.path(), "ledger export --state --accept-incomplete --home @/net/node0")
+            .unwrap()
+            .1,
+    )
+}
+
+/// Asserts that a command fails, and names the option with which it succeeds.
+fn needs(cluster: &Cluster, line: &str, option: &str) {
+    let said = run(cluster.path(), line).unwrap_err().to_string();
+    assert!(said.contains(option) && !cluster.path().join("state").exists(), "{said}");
+    run(cluster.path(), &format!("{line} {option}")).unwrap();
 }
 
 /// The report of a recovery, and the keys in its file.
 fn recover(cluster: &Cluster, arguments: &str) -> (Value, String) {
-    let report = json(cluster.path(), &format!("recover {arguments} --out @/state -w json")).1;
+    let report =
+        json(cluster.path(), &format!("recover {arguments} --out @/state --accept-loss -w json")).1;
     let file = cluster.path().join("state");
     let lines = fs::read_to_string(&file).unwrap();
     fs::remove_file(file).unwrap();
@@ -114,7 +126,15 @@ fn offline_commands_take_in_what_the_journal_decided_and_change_no_file() {
     let (code, report) = json(cluster.path(), VERIFY);
     let heights = ["height", "decided_height", "possibly_decided_height"].map(|it| &report[it]);
     assert_eq!((code, heights), (ExitCode::Ok, [&3.into(), &6.into(), &7.into()]));
-    let blocks = |node| run(cluster.path(), &format!("ledger export --home @/net/node{node}"));
+    let blocks =
+        |node| run(cluster.path(), &format!("ledger export --to 6 --home @/net/node{node}"));
+    for options in ["", "--state", "--to 7"] {
+        needs(
+            &cluster,
+            &format!("ledger export {options} --home @/net/node0"),
+            "--accept-incomplete",
+        );
+    }
     assert_eq!(blocks(0).unwrap(), blocks(1).unwrap());
     assert_eq!(json(cluster.path(), "ledger show --home @/net/node0 -w json").1["height"], 6);
     let diff = json(cluster.path(), "ledger diff --home @/net/node0 --other @/net/node1 -w json").1;
@@ -158,6 +178,8 @@ fn recovery_joins_the_highest_ledger_and_the_highest_view_of_each_slot() {
 fn recovery_is_certain_only_with_an_intact_journal_of_each_quorum() {
     let cluster = Cluster::new();
     cluster.stopped(0, 3, "k");
+    cluster.stopped(1, 3, "k");
+    run(cluster.path(), &format!("recover {BOTH}")).unwrap();
     let complete = |homes| recover(&cluster, homes).0["complete"].as_bool().unwrap();
     assert!(complete(BOTH));
     assert!(!complete("@/net/node0"));
@@ -165,7 +187,10 @@ fn recovery_is_certain_only_with_an_intact_journal_of_each_quorum() {
     assert!(!complete(BOTH), "a journal that waits for its Rejoin counted");
     fs::remove_dir_all(journal_path(&cluster, 1)).unwrap();
     assert!(!complete(BOTH));
-    let text = run(cluster.path(), &format!("recover {BOTH}")).unwrap().1;
+    needs(&cluster, "ledger export --home @/net/node1", "--accept-incomplete");
+    needs(&cluster, &format!("recover {BOTH}"), "--accept-loss");
+    needs(&cluster, &format!("recover {BOTH} --out @/state"), "--accept-loss");
+    let text = run(cluster.path(), &format!("recover {BOTH} --accept-loss")).unwrap().1;
     assert!(
         text.contains("Acknowledged writes may be missing") && text.contains("--out"),
         "{text}"
@@ -195,6 +220,7 @@ fn all_entries_of_a_raft_replica_that_is_alone_are_decided() {
     cluster.stopped(0, 2, "k");
     journal(&cluster, 0, log(&cluster, 2, &[1, 1]));
     assert_eq!(exported_keys(&cluster), "k2 k3 k4");
+    run(cluster.path(), "ledger export --state --home @/net/node0").unwrap();
 }
 
 #[test]

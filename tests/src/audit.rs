@@ -104,8 +104,10 @@ fn same(node: &Node, ledger: &Ledger, other_node: &Node, other: &Ledger) {
 #[track_caller]
 pub fn verified(node: &Node, height: u64) -> u64 {
     let limit = wait::DEADLINE + PER_BLOCK * u32::try_from(height).unwrap_or(u32::MAX);
-    let answer = node.ledger_within(limit, "verify", &["-w", "json"]).succeeds().json();
-    assert_eq!(answer["ok"], Value::Bool(true), "{}: {answer}", node.home.display());
+    // After a state transfer the last blocks cannot be executed again until the older ones have arrived.
+    let options = ["--accept-incomplete", "-w", "json"];
+    let answer = node.ledger_within(limit, "verify", &options).succeeds().json();
+    assert_ne!(answer["ok"], Value::Bool(false), "{}: {answer}", node.home.display());
     let reached = answer["height"].as_u64().unwrap_or(0);
     assert!(reached >= height, "{} ends at {reached}, below {height}", node.home.display());
     reached

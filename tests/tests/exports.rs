@@ -66,7 +66,9 @@ fn a_ledger_is_checked_under_load_while_it_is_pruned(setup: Setup) {
     let found = ledger(replica, "verify", &["-w", "json"]).succeeds().json();
     assert!(found["height"].as_u64() >= Some(height), "{found}");
     ledger(replica, "show", &[]).succeeds();
-    ledger(replica, "diff", &["--other", &text(&cluster.nodes[1].home)]).succeeds();
+    // Either replica may have pruned the blocks that lead to the other's state.
+    ledger(replica, "diff", &["--other", &text(&cluster.nodes[1].home), "--accept-incomplete"])
+        .succeeds();
     let (blocks, genesis) = (text(&cluster.scratch("blocks")), text(&cluster.genesis()));
     let audit = || {
         fs::write(&blocks, ledger(replica, "export", &[]).succeeds().stdout).expect("our own file");

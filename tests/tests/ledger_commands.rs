@@ -62,7 +62,7 @@ fn the_exported_state_of_a_ledger_can_be_imported_by_another_cluster() {
 }
 
 #[test]
-fn an_export_refuses_an_invalid_range_and_stops_where_the_ledger_ends() {
+fn an_export_refuses_an_invalid_range_and_one_that_the_ledger_has_not_reached() {
     let cluster = stopped();
     let node = &cluster.nodes[0];
     let height = audit::verified(node, 1);
@@ -72,8 +72,12 @@ fn an_export_refuses_an_invalid_range_and_stops_where_the_ledger_ends() {
     export(9, 3).exits(3).says(&["from 9 to 3"]);
     export(height + 2, height + 9).exits(3).says(&["it ends at"]);
     // A range that begins right after the last block is empty and no error, since new blocks are asked for in this way.
-    assert_eq!(export(height + 1, height + 1).succeeds().stdout, "");
-    let last = export(height, height + 9).succeeds().says(&["the ledger ends at block"]);
+    assert_eq!(node.ledger("export", &["--from", &(height + 1).to_string()]).succeeds().stdout, "");
+    let refused = export(height, height + 9).exits(4);
+    assert_eq!(refused.says(&["the ledger ends at block", "--accept-incomplete"]).stdout, "");
+    let [from, to] = [height, height + 9].map(|it| it.to_string());
+    let last =
+        node.ledger("export", &["--from", &from, "--to", &to, "--accept-incomplete"]).succeeds();
     assert_eq!(last.stdout.lines().count(), 1);
     let block: serde_json::Value = serde_json::from_str(&last.stdout).expect("a line of JSON");
     assert!(block["time"].as_str().is_some_and(|time| time.ends_with('Z')), "{block}");

@@ -113,7 +113,8 @@ fn two_raft_replicas_adopt_the_log_of_the_third() {
     adopt(1, "cut --accept-loss").exits(3).says(&["cut has no intact journal"]);
     (1..3).for_each(|id| drop(adopt(id, "pack --accept-loss").succeeds()));
     let report =
-        sh(&cluster, "conclave-node recover net/node? --out state.jsonl -w json").succeeds();
+        sh(&cluster, "conclave-node recover net/node? --out state.jsonl --accept-loss -w json")
+            .succeeds();
     assert_eq!(report.json()["complete"], false, "a copy of a journal is no second witness");
 
     cluster.start_all();

@@ -96,7 +96,8 @@ fn joins_and_leaves(setup: &Setup) {
 fn assert_recovers_from_the_last_voters(cluster: &Cluster, former: usize) {
     let recover = |ids: &[usize]| {
         let homes = ids.iter().map(|id| text(&cluster.nodes[*id].home));
-        let words = ["recover", "-w", "json"].map(str::to_owned).into_iter().chain(homes);
+        let words =
+            ["recover", "--accept-loss", "-w", "json"].map(str::to_owned).into_iter().chain(homes);
         command::run(&binaries::conclave_node(), words).succeeds().json()
     };
     let newest = &cluster.voters[cluster.voters.len() - 2..];

@@ -21,6 +21,14 @@ fn save(node: &Node, file: &Path) -> Outcome {
     command::run(&binaries::conclave_node(), arguments("save", file, ("--home", &node.home)))
 }
 
+fn save_stopped(node: &Node, file: &Path) -> Outcome {
+    let words = arguments("save", file, ("--home", &node.home));
+    command::run(
+        &binaries::conclave_node(),
+        words.into_iter().chain(["--accept-incomplete".into()]),
+    )
+}
+
 fn restore(node: &Node, file: &Path) -> Outcome {
     command::run(&binaries::conclave_node(), arguments("restore", file, ("--home", &node.home)))
 }
@@ -64,7 +72,8 @@ fn lone_replica() -> (Cluster, PathBuf) {
     cluster.wait_settled(1);
     cluster.stop_all();
     let file = cluster.scratch("snapshot");
-    save(&cluster.nodes[0], &file).succeeds().says(&["is stopped"]);
+    save(&cluster.nodes[0], &file).exits(4).says(&["is stopped", "--accept-incomplete"]);
+    assert_eq!(save_stopped(&cluster.nodes[0], &file).succeeds().json()["up_to_date"], false);
     (cluster, file)
 }
 
@@ -206,6 +215,28 @@ fn later_blocks_follow_from(cluster: &mut Cluster, index: usize, file: &Path) {
 }
 
 #[test]
+fn a_snapshot_that_lacks_an_acknowledged_write_is_not_saved() {
+    let cluster = Cluster::start();
+    let put = || {
+        number(&cluster.conclave(0, &["put", "k", "v", "-w", "json"]).succeeds().json(), "height")
+    };
+    put();
+    save(&cluster.nodes[0], &cluster.scratch("first")).succeeds();
+    let file = cluster.scratch("hurried");
+    // A checkpoint may happen to cover the write.
+    wait::until("a write that no checkpoint covers", || {
+        let _ = fs::remove_file(&file);
+        put();
+        let hurried =
+            cluster.operator(0, &["snapshot", "save", &file.to_string_lossy(), "--wait", "0"]);
+        hurried.stderr.contains("lacks the writes").then_some(hurried).ok_or_else(String::new)
+    })
+    .exits(4)
+    .says(&["--accept-incomplete"]);
+    assert!(!file.exists());
+}
+
+#[test]
 fn only_the_operator_gets_a_snapshot_and_no_file_is_replaced() {
     let (mut cluster, file) = lone_replica();
     cluster.start_all();
@@ -328,7 +359,7 @@ fn a_restore_that_loses_power_or_space_at_any_sync_leaves_the_whole_ledger_or_no
     let syncs = at_each_sync(&cluster, &words, &node.data(), |outcome| {
         if outcome.code == 0 || ledger.exists() {
             let again = cluster.scratch("again");
-            save(node, &again).succeeds();
+            save_stopped(node, &again).succeeds();
             assert!(
                 fs::read(&again).ok() == fs::read(&file).ok(),
                 "another state after {outcome:?}"

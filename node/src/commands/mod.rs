@@ -41,6 +41,9 @@ use std::io::{self, ErrorKind, IsTerminal as _, Write as _};
 use std::os::fd::AsFd as _;
 use std::path::{Path, PathBuf};
 
+/// The last words about a result that may be incomplete.
+const ACCEPT_INCOMPLETE: &str = "give --accept-incomplete if that is enough";
+
 /// Why a command failed, with the exit code of its process.
 #[derive(Debug, thiserror::Error)]
 pub enum CommandError {
@@ -97,6 +100,11 @@ pub fn tell(line: &str) {
         "{}",
         conclave_config::program::terminal::for_terminal(line.as_bytes())
     );
+}
+
+/// The error for a result that may be incomplete, which the user has not accepted.
+fn incomplete(reason: &str) -> CommandError {
+    CommandError::new(ExitCode::Refused, format!("{reason}; {ACCEPT_INCOMPLETE}"))
 }
 
 /// Begins a new file that spares the disks of these directories, or takes standard output.

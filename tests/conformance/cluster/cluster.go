@@ -165,7 +165,7 @@ func (c *Cluster) Export(id int) []byte {
 		Until(c.t, "the replica to catch up", func() bool { return c.height(id) >= height })
 	}
 	c.Replicas[id].Interrupt()
-	return c.run("conclave-node", "ledger", "export", "--home", c.home(id))
+	return c.run("conclave-node", "ledger", "export", "--accept-incomplete", "--home", c.home(id))
 }
 
 // Genesis returns the path of the genesis file.

@@ -103,9 +103,11 @@ pub(super) fn run(
         } else if !start.descends_from(audit.height, audit.chain.hash())? {
             bad = Some(format!("the export does not lead to block {snapshot} of the snapshot"));
         } else {
-            super::block::note(
-                "no block was executed again, because the replica's snapshot has passed the export",
+            let message = format!(
+                "no block can be executed again, because the replica's snapshot has moved to block {snapshot} since the \
+                 export; run `conclave-node snapshot save`, export again, and audit with --snapshot"
             );
+            return Err(CommandError::new(ExitCode::InvalidInput, message));
         }
     }
     let certified = audit.chain.certified().map_or(0, |checkpoint| checkpoint.height.0);

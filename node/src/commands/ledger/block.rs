@@ -2,7 +2,7 @@
 
 use super::extended::Ledger;
 use super::{Home, Output, applications, calls, governance, height, print, unreadable};
-use crate::commands::CommandError;
+use crate::commands::{CommandError, incomplete, tell};
 use conclave_config::{CommitCertificateText, ExitCode, Protocol, date};
 use conclave_consensus::clients::call_json::{bytes, merged};
 use conclave_consensus::common::message::{
@@ -66,12 +66,13 @@ pub(super) fn show(
 /// Prints blocks, one JSON object a line, without gaps.
 pub(super) fn export(
     home: &Home,
+    storage: &Ledger,
     asked: Option<Sequence>,
     to: Option<Sequence>,
+    accept_incomplete: bool,
     out: &mut impl Write,
 ) -> Result<ExitCode, CommandError> {
-    let storage = home.decided_ledger()?;
-    let tip = height(&*storage).map_err(unreadable)?;
+    let tip = height(storage).map_err(unreadable)?;
     let from = asked.unwrap_or(Sequence(1));
     let refused = |message| Err(CommandError::new(ExitCode::InvalidInput, message));
     if let Some(to) = to.filter(|to| *to < from) {
@@ -84,9 +85,9 @@ pub(super) fn export(
     if from > tip.next() {
         return refused(format!("the ledger has no block {from}; it ends at {tip}"));
     }
-    let mut next = from.max(lowest_above(&storage, Sequence(0))?.unwrap_or(Sequence(1)));
+    let mut next = from.max(lowest_above(storage, Sequence(0))?.unwrap_or(Sequence(1)));
     if next > from.max(Sequence(1)) {
-        let is_pruned = from < floor(&*storage).map_err(unreadable)?;
+        let is_pruned = from < floor(storage).map_err(unreadable)?;
         let why = if is_pruned { "; the older ones were pruned" } else { "" };
         let begins = format!("the ledger begins with block {next}{why}");
         if asked.is_some() || to.is_some_and(|to| to < next) {
@@ -95,15 +96,19 @@ pub(super) fn export(
                 format!("block {from} is missing: {begins}"),
             ));
         }
-        note(&begins);
+        tell(&format!("note: {begins}"));
     }
     if to.is_some_and(|to| to > tip) {
-        note(&format!("the ledger ends at block {tip}"));
+        let ends = format!("the ledger ends at block {tip}");
+        if !accept_incomplete {
+            return Err(incomplete(&ends));
+        }
+        tell(&format!("note: {ends}"));
     }
-    let stable = stable_certificate(&*storage, tip).map_err(unreadable)?;
+    let stable = stable_certificate(storage, tip).map_err(unreadable)?;
     while next <= to.unwrap_or(tip).min(tip) {
-        let Some(block) = Block::read(&storage, next, stable.as_ref(), home.protocol)? else {
-            let hint = lowest_above(&storage, next)?
+        let Some(block) = Block::read(storage, next, stable.as_ref(), home.protocol)? else {
+            let hint = lowest_above(storage, next)?
                 .map(|it| format!(", and `--from {it}` exports the blocks after the gap"));
             let hint = hint.unwrap_or_default();
             let message =
@@ -114,11 +119,6 @@ pub(super) fn export(
         next = next.next();
     }
     Ok(ExitCode::Ok)
-}
-
-/// Prints a note beside the result. An error in printing it is ignored.
-pub(super) fn note(text: &str) {
-    let _ = writeln!(std::io::stderr(), "note: {text}");
 }
 
 /// The lowest block above a height: after a state transfer older ones may be missing.

@@ -1,8 +1,8 @@
 //! `ledger diff`: the first block or key in which two ledgers of one cluster differ.
 
 use super::extended::{Extension, Ledger};
-use super::{Home, Output, fork, height, print, unreadable};
-use crate::commands::{CommandError, tell};
+use super::{Home, Output, exit_code, fork, height, print, unreadable};
+use crate::commands::{ACCEPT_INCOMPLETE, CommandError, tell};
 use conclave_config::ExitCode;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::ledger::{awaits_certified_state, damaged_row, floor};
@@ -30,6 +30,7 @@ pub(super) fn run(
     home: &Home,
     other: &Home,
     evidence: Option<&Path>,
+    accept_incomplete: bool,
     output: Output,
     out: &mut impl Write,
 ) -> Result<ExitCode, CommandError> {
@@ -50,7 +51,12 @@ pub(super) fn run(
     };
     let (block, table, key, reason) = match &found {
         None => (Value::Null, Value::Null, Value::Null, Value::Null),
-        Some(Difference::Unknown) => (Value::Null, Value::Null, Value::Null, json!(NOT_COMPARED)),
+        Some(Difference::Unknown) => (
+            Value::Null,
+            Value::Null,
+            Value::Null,
+            json!(format!("{NOT_COMPARED}; {ACCEPT_INCOMPLETE}")),
+        ),
         Some(Difference::Block(at, what)) => (
             json!(at.0),
             Value::Null,
@@ -100,7 +106,7 @@ pub(super) fn run(
         facts.extend((output == Output::Json).then(|| ("evidence", json!(files))));
     }
     print(out, output, facts)?;
-    Ok(if same == Some(false) { ExitCode::Error } else { ExitCode::Ok })
+    Ok(exit_code(same, accept_incomplete))
 }
 
 fn compare(

@@ -1,6 +1,6 @@
 //! A ledger with the blocks that follow it in journals, executed in memory.
 
-use super::{Home, unreadable};
+use super::{Doubt, Home, height, unreadable};
 use crate::commands::{CommandError, tell};
 use crate::journal::{self, Inspected, JournalError};
 use crate::machine::{self, Machine};
@@ -31,6 +31,7 @@ pub(in crate::commands) struct Extension<'a> {
     executor: Executor<Ledger, Machine>,
     /// The batches that have not been executed, by slot, the best first.
     slots: BTreeMap<Sequence, Vec<JournaledBatch>>,
+    other_build: Option<Doubt>,
 }
 
 impl<'a> Extension<'a> {
@@ -45,7 +46,7 @@ impl<'a> Extension<'a> {
             .map_err(|error| CommandError::new(ExitCode::Error, error.to_string()))?;
         // After an emergency fix, only another build than the ledger names can execute the blocks.
         let executor = executor.accepting_builds();
-        Ok(Self { home, executor, slots: BTreeMap::new() })
+        Ok(Self { home, executor, slots: BTreeMap::new(), other_build: None })
     }
 
     /// The last block, with what an engine has to know of it.
@@ -61,6 +62,11 @@ impl<'a> Extension<'a> {
     /// The voters and the pending changes after the last executed block.
     pub(in crate::commands) fn roster(&self) -> Roster {
         self.executor.roster()
+    }
+
+    /// Set once a block was executed with another build than the ledger names, so that its results may differ from the cluster's.
+    pub(in crate::commands) fn other_build(&self) -> Option<Doubt> {
+        self.other_build.clone()
     }
 
     /// A snapshot of the state after the last executed block, if that state is certified or needs no certificate.
@@ -89,12 +95,14 @@ impl<'a> Extension<'a> {
             let committed = next.committed.clone();
             let sequence = committed.sequence;
             requests += committed.batch.requests.len();
-            let has_warned = self.executor.other_build().is_some();
             self.executor.execute(committed).map_err(unreadable)?;
-            if let Some(version) = self.executor.other_build().filter(|_| !has_warned) {
-                tell(&format!(
-                    "warning: from block {sequence} on, this program runs another build of {version} than the owners voted on"
-                ));
+            if let Some(version) = self.executor.other_build() {
+                self.other_build.get_or_insert_with(|| Doubt {
+                    after: sequence.minus(1),
+                    reason: format!(
+                        "from block {sequence} on, this program runs another build of {version} than the owners voted on"
+                    ),
+                });
             }
             if let Some(version) = self.executor.lacking() {
                 let reason = version.is_needed_by(sequence);
@@ -137,6 +145,11 @@ impl<'a> Extension<'a> {
         slots.find(|(_, batches)| batches.iter().any(counts)).map(|(sequence, _)| *sequence)
     }
 
+    /// Whether any batch that was not executed has a request.
+    fn has_requests_left(&self) -> bool {
+        self.slots.values().flatten().any(|it| !it.committed.batch.requests.is_empty())
+    }
+
     /// The best batch of the next slot whose certificate is valid. Another organization may have written the journal.
     fn next(&self) -> Option<&JournaledBatch> {
         let (cluster, members) =
@@ -151,8 +164,6 @@ impl<'a> Extension<'a> {
 /// How far a replica's own journal reaches beyond its ledger.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Reach {
-    /// The ledger's last block.
-    stored: Sequence,
     /// The last block that follows from the journal's decisions.
     pub(super) decided: Sequence,
     /// The last slot that may have been decided, as far as this journal knows.
@@ -167,52 +178,50 @@ impl Reach {
             ("possibly_decided_height", reach.map(|it| it.possible.0).into()),
         ]
     }
-
-    fn tell(self, home: &Home) {
-        let Self { stored, decided, possible } = self;
-        let replica = home.replica;
-        if decided > stored {
-            tell(&format!(
-                "note: the ledger of replica {replica} ends at block {stored}; the blocks up to {decided} were decided, \
-                 and are taken from its journal"
-            ));
-        }
-        if possible > decided {
-            tell(&format!(
-                "warning: this ends at block {decided}, but the journal of replica {replica} knows of blocks up to \
-                 {possible}, which may have been decided and acknowledged; if the cluster cannot start again, \
-                 `conclave-node recover` includes them"
-            ));
-        }
-    }
 }
 
 impl Home {
-    /// The ledger with the blocks that its journal has decided beyond it. Says on stderr what was added, and what else
-    /// may have been decided.
+    /// The ledger with the blocks that its journal has decided beyond it. Warns of what else may have been decided.
     pub(super) fn decided_ledger(&self) -> Result<Arc<Ledger>, CommandError> {
-        let ledger = Arc::new(Layered::over(self.ledger()?));
-        self.extend(&ledger);
+        let (ledger, doubts) = self.decided_ledger_and_doubts()?;
+        doubts.iter().for_each(Doubt::warn);
         Ok(ledger)
     }
 
-    /// Executes on an open ledger what the journal has decided beyond it. If that fails there is a warning and no reach,
-    /// so that the ledger can be examined all the same.
-    pub(super) fn extend(&self, ledger: &Arc<Ledger>) -> Option<Reach> {
-        let reach = self.try_extend(ledger).unwrap_or_else(|reason| {
-            tell(&format!("warning: blocks that were decided after this ledger's last one may be missing: {reason}"));
-            None
-        });
-        reach.inspect(|reach| reach.tell(self))
+    /// As [`Self::decided_ledger`], but fails if a block up to `to`, or else any block, may be missing.
+    pub(super) fn certain_ledger(&self, to: Option<Sequence>) -> Result<Arc<Ledger>, CommandError> {
+        let (ledger, doubts) = self.decided_ledger_and_doubts()?;
+        doubts.iter().try_for_each(|doubt| doubt.refuse(to))?;
+        Ok(ledger)
     }
 
-    fn try_extend(&self, ledger: &Arc<Ledger>) -> Result<Option<Reach>, String> {
+    fn decided_ledger_and_doubts(&self) -> Result<(Arc<Ledger>, Vec<Doubt>), CommandError> {
+        let (storage, doubt) = self.ledger_and_doubt()?;
+        let ledger = Arc::new(Layered::over(storage));
+        let (_, mut doubts) = self.extend(&ledger);
+        doubts.extend(doubt);
+        Ok((ledger, doubts))
+    }
+
+    /// Executes on an open ledger what the journal has decided beyond it, and says so on stderr. If that fails there is a doubt and
+    /// no reach, so that the ledger can be examined all the same.
+    pub(super) fn extend(&self, ledger: &Arc<Ledger>) -> (Option<Reach>, Vec<Doubt>) {
+        let after = height(&**ledger).unwrap_or_default();
+        self.try_extend(ledger).unwrap_or_else(|reason| {
+            let reason = format!(
+                "blocks that were decided after this ledger's last one may be missing: {reason}"
+            );
+            (None, vec![Doubt { after, reason }])
+        })
+    }
+
+    fn try_extend(&self, ledger: &Arc<Ledger>) -> Result<(Option<Reach>, Vec<Doubt>), String> {
         let text = |error: CommandError| error.to_string();
         // A running replica executes its journal by itself.
         if self.is_running
             || awaits_certified_state(&**ledger).map_err(|error| error.to_string())?
         {
-            return Ok(None);
+            return Ok((None, Vec::new()));
         }
         let records = self.journal().map_err(|error| error.without_advice())?.records;
         let mut extension = Extension::of(self, Arc::clone(ledger)).map_err(text)?;
@@ -223,7 +232,23 @@ impl Home {
         extension.execute(false).map_err(text)?;
         let decided = extension.height();
         let possible = extension.last_left().unwrap_or(decided).max(dropped);
-        Ok(Some(Reach { stored: tip.height, decided, possible }))
+        let (replica, stored) = (self.replica, tip.height);
+        if decided > stored {
+            tell(&format!(
+                "note: the ledger of replica {replica} ends at block {stored}; the blocks up to {decided} were decided, \
+                 and are taken from its journal"
+            ));
+        }
+        let mut doubts = Vec::from_iter(extension.other_build());
+        // A new leader's first batch is empty, and is often left undecided when a cluster stops.
+        if dropped > decided || (possible > decided && extension.has_requests_left()) {
+            let reason = format!(
+                "the journal of replica {replica} knows of blocks after {decided}, up to {possible}, which may have been \
+                 acknowledged; if the cluster cannot start again, `conclave-node recover` includes them"
+            );
+            doubts.push(Doubt { after: decided, reason });
+        }
+        Ok((Some(Reach { decided, possible }), doubts))
     }
 
     /// The content of the journal.

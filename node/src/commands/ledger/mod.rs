@@ -8,6 +8,7 @@ mod block;
 mod calls;
 pub(super) mod decisions;
 mod diff;
+mod doubt;
 mod extended;
 mod fork;
 mod governance;
@@ -19,6 +20,7 @@ pub(super) mod start;
 mod state;
 mod verify;
 
+pub(super) use doubt::Doubt;
 pub(super) use extended::Extension;
 pub(super) use state::{StateCounts, seal_lines, write_state};
 pub(super) use verify::fault_of;
@@ -53,6 +55,9 @@ enum LedgerCommand {
         /// Also execute the blocks after this snapshot file again, beginning with its state.
         #[arg(long, value_name = "FILE")]
         snapshot: Option<PathBuf>,
+        /// Succeed although the results of some blocks cannot be checked.
+        #[arg(long)]
+        accept_incomplete: bool,
     },
     /// Print one block.
     Show {
@@ -75,6 +80,9 @@ enum LedgerCommand {
         /// Print the keys and values after that block instead, in the format that `conclave import` reads.
         #[arg(long, conflicts_with = "from")]
         state: bool,
+        /// Print what the replica has, although later blocks may have been acknowledged.
+        #[arg(long)]
+        accept_incomplete: bool,
     },
     /// Check exported blocks from the genesis on: signatures, hashes, and what executing them leads to.
     Audit {
@@ -103,6 +111,9 @@ enum LedgerCommand {
         /// Write evidence into this directory against the replicas that voted for both ledgers.
         #[arg(long, value_name = "DIR", value_parser = on_disk())]
         evidence: Option<PathBuf>,
+        /// Succeed if the common blocks are equal, although the states cannot be compared.
+        #[arg(long)]
+        accept_incomplete: bool,
     },
     /// Execute the blocks again with this program and replace the ledger, after a wrong build has run. The old one is kept.
     Rebuild {
@@ -136,7 +147,8 @@ pub(super) enum Output {
     Json,
 }
 
-/// Runs a command and says how the process ends: with [`ExitCode::Error`] where the ledger is not what it should be.
+/// Runs a command and says how the process ends: with [`ExitCode::Error`] where the ledger is not what it should be, and
+/// with [`ExitCode::Refused`] where it cannot tell.
 ///
 /// # Errors
 /// When a home cannot be read, there is no such block, or the node of a ledger to rebuild runs.
@@ -161,17 +173,25 @@ pub fn run(args: LedgerArgs) -> Result<ExitCode, CommandError> {
 /// As [`run`].
 pub fn run_to(args: LedgerArgs, out: &mut impl Write) -> Result<ExitCode, CommandError> {
     match args.command {
-        LedgerCommand::Verify { of, snapshot } => {
-            verify::run(&Home::load(&of.home)?, snapshot.as_deref(), of.output, out)
-        }
+        LedgerCommand::Verify { of, snapshot, accept_incomplete } => verify::run(
+            &Home::load(&of.home)?,
+            snapshot.as_deref(),
+            accept_incomplete,
+            of.output,
+            out,
+        ),
         LedgerCommand::Show { of, height } => {
             block::show(&Home::load(&of.home)?, height.map(Sequence), of.output, out)
         }
-        LedgerCommand::Export { home, to, state: true, .. } => {
-            state::export(&Home::load(&home)?, to.map(Sequence), out)
-        }
-        LedgerCommand::Export { home, from, to, state: false } => {
-            block::export(&Home::load(&home)?, from.map(Sequence), to.map(Sequence), out)
+        LedgerCommand::Export { home, from, to, state, accept_incomplete } => {
+            let (home, to) = (Home::load(&home)?, to.map(Sequence));
+            let ledger =
+                if accept_incomplete { home.decided_ledger() } else { home.certain_ledger(to) }?;
+            if state {
+                state::export(&home, &ledger, to, out)
+            } else {
+                block::export(&home, &ledger, from.map(Sequence), to, accept_incomplete, out)
+            }
         }
         LedgerCommand::Audit { export, genesis, home, snapshot, output } => {
             let home = home.as_deref().map(Home::load).transpose()?;
@@ -180,12 +200,13 @@ pub fn run_to(args: LedgerArgs, out: &mut impl Write) -> Result<ExitCode, Comman
         LedgerCommand::Rebuild { of, snapshot } => {
             rebuild::run(&Home::load(&of.home)?, snapshot.as_deref(), of.output, out)
         }
-        LedgerCommand::Diff { of, other, evidence } => {
+        LedgerCommand::Diff { of, other, evidence, accept_incomplete } => {
             super::require_distinct_homes()?;
             diff::run(
                 &Home::load(&of.home)?,
                 &Home::load(&other)?,
                 evidence.as_deref(),
+                accept_incomplete,
                 of.output,
                 out,
             )
@@ -237,12 +258,19 @@ impl Home {
 
     /// The ledger, which must be this cluster's.
     pub(super) fn ledger(&self) -> Result<RocksStorage, CommandError> {
+        let (storage, doubt) = self.ledger_and_doubt()?;
+        doubt.inspect(Doubt::warn);
+        Ok(storage)
+    }
+
+    /// As [`Self::ledger`], with the reason why the ledger of a running replica may lack acknowledged writes.
+    fn ledger_and_doubt(&self) -> Result<(RocksStorage, Option<Doubt>), CommandError> {
         if self.is_running {
             return self.running_ledger();
         }
         let (storage, found) =
             RocksStorage::open_read_only(Kind::Ledger, &self.path(Kind::Ledger), &self.resources)?;
-        self.accept(storage, found)
+        Ok((self.accept(storage, found)?, None))
     }
 
     /// As [`Self::ledger`], but as a start finds it: a write-ahead log that a power failure garbled is read up to the
@@ -287,6 +315,15 @@ fn in_use(ledger: &Path) -> Option<CommandError> {
     Some(CommandError::Open(OpenError::Locked { kind, path, holder }))
 }
 
+/// The exit code of a check that has passed, has failed, or could not be completed.
+fn exit_code(passed: Option<bool>, accept_incomplete: bool) -> ExitCode {
+    match passed {
+        Some(false) => ExitCode::Error,
+        None if !accept_incomplete => ExitCode::Refused,
+        Some(true) | None => ExitCode::Ok,
+    }
+}
+
 /// Prints facts: as lines `name: value`, or as a table with two columns, or as one JSON object.
 pub(super) fn print(
     out: &mut impl Write,
@@ -319,6 +356,14 @@ pub(super) fn print(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_check_that_was_not_completed_can_be_accepted() {
+        let codes =
+            |accept| [Some(true), None, Some(false)].map(|passed| exit_code(passed, accept));
+        assert_eq!(codes(false), [ExitCode::Ok, ExitCode::Refused, ExitCode::Error]);
+        assert_eq!(codes(true), [ExitCode::Ok, ExitCode::Ok, ExitCode::Error]);
+    }
 
     #[test]
     fn a_fault_found_while_another_process_writes_the_ledger_is_not_called_damage() {

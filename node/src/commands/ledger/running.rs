@@ -3,8 +3,8 @@
 //! A replica keeps its last small blocks in memory until its next checkpoint, which takes about two seconds. So the
 //! command asks for the replica's height, and waits until the files have that block.
 
-use super::{Home, height};
-use crate::commands::{CommandError, own_replica, tell};
+use super::{Doubt, Home, height};
+use crate::commands::{CommandError, own_replica};
 use crate::http::snapshot::NEWS_DELAY_MAX;
 use crate::storage::{Kind, RocksStorage};
 use conclave_config::ExitCode;
@@ -20,8 +20,8 @@ const WAIT_MAX: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(250);
 
 impl Home {
-    /// The ledger with all blocks that the replica has executed by now. Warns if it may lack acknowledged writes.
-    pub(super) fn running_ledger(&self) -> Result<RocksStorage, CommandError> {
+    /// The ledger with all blocks that the replica has executed by now, and why it may lack acknowledged writes.
+    pub(super) fn running_ledger(&self) -> Result<(RocksStorage, Option<Doubt>), CommandError> {
         sleep(NEWS_DELAY_MAX);
         let status = self.http_address.and_then(|at| own_replica::status(at, WAIT_MAX));
         let status = status.unwrap_or_default();
@@ -30,7 +30,7 @@ impl Home {
         loop {
             let ledger = self.pinned_ledger()?;
             // The command itself reports a ledger that cannot be read.
-            let Ok(held) = height(&ledger) else { return Ok(ledger) };
+            let Ok(held) = height(&ledger) else { return Ok((ledger, None)) };
             let doubt = match wanted {
                 Some(wanted) if held < wanted && Instant::now() < end => {
                     sleep(PAUSE);
@@ -39,13 +39,13 @@ impl Home {
                 Some(wanted) if held < wanted => {
                     format!("has not yet written the blocks up to {wanted} to its ledger")
                 }
-                Some(_) if status["ready"] == true => return Ok(ledger),
+                Some(_) if status["ready"] == true => return Ok((ledger, None)),
                 Some(_) => "is not ready, and others may have later blocks".to_owned(),
                 None => "does not report its height over HTTP, so its last seconds may be missing"
                     .to_owned(),
             };
-            tell(&format!("warning: this ends at block {held}; replica {replica} {doubt}"));
-            return Ok(ledger);
+            let reason = format!("replica {replica} {doubt}");
+            return Ok((ledger, Some(Doubt { after: held, reason })));
         }
     }
 

@@ -1,6 +1,7 @@
 //! The keys and values that `ledger export --state`, `snapshot export` and `recover` write for another cluster, and the
 //! count of those that they leave out.
 
+use super::extended::Ledger;
 use super::{Home, past, scratch, unreadable};
 use crate::commands::{CommandError, tell};
 use conclave_config::ExitCode;
@@ -85,19 +86,19 @@ impl StateCounts {
 /// Prints the keys and values after the block `last`, or else the present ones.
 pub(super) fn export(
     home: &Home,
+    storage: &Ledger,
     last: Option<Sequence>,
     out: &mut impl Write,
 ) -> Result<ExitCode, CommandError> {
-    let storage = home.decided_ledger()?;
-    if awaits_certified_state(&*storage).map_err(unreadable)? {
+    if awaits_certified_state(storage).map_err(unreadable)? {
         return Err(CommandError::new(ExitCode::Error, AWAITS_CERTIFIED_STATE));
     }
     let cluster = home.genesis.cluster();
     let counts = match last {
-        None => write_state(&*storage, cluster, out)?,
+        None => write_state(storage, cluster, out)?,
         Some(last) => {
             let directory = scratch::directory()?;
-            let state = past::state_after(home, &storage, last, directory.path())?;
+            let state = past::state_after(home, storage, last, directory.path())?;
             write_state(&*state, cluster, out)?
         }
     };

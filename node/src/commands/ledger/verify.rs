@@ -3,8 +3,8 @@
 use super::extended::Reach;
 use super::start::Start;
 use super::state::AWAITS_CERTIFIED_STATE;
-use super::{Home, Output, height, in_use, print, scratch};
-use crate::commands::{CommandError, tell};
+use super::{Doubt, Home, Output, exit_code, height, in_use, print, scratch};
+use crate::commands::{ACCEPT_INCOMPLETE, CommandError, tell};
 use crate::journal;
 use crate::storage::{Kind, Layered, OpenError, RocksStorage};
 use conclave_config::ExitCode;
@@ -26,6 +26,7 @@ const ROWS_PER_READ: usize = 512;
 pub(super) fn run(
     home: &Home,
     snapshot: Option<&Path>,
+    accept_incomplete: bool,
     output: Output,
     out: &mut impl Write,
 ) -> Result<ExitCode, CommandError> {
@@ -37,13 +38,16 @@ pub(super) fn run(
         return Err(error);
     }
     let (first_bad, reason) = found.bad.map_or((None, None), |(bad, why)| (bad, Some(why)));
-    let ok = reason.is_none();
-    if ok && found.only_stored > 0 {
-        tell(&format!(
-            "warning: the results of the last {} blocks were not checked; no checkpoint certifies them, and they were not executed again",
+    let is_incomplete = reason.is_none() && found.only_stored > 0;
+    let ok = (!is_incomplete).then_some(reason.is_none());
+    let unchecked = || {
+        format!(
+            "the results of the last {} blocks were not checked, because no checkpoint certifies them and they could not be \
+             executed again; try --snapshot, or {ACCEPT_INCOMPLETE}",
             found.only_stored
-        ));
-    }
+        )
+    };
+    let reason = reason.or_else(|| is_incomplete.then(unchecked));
     let mut facts = vec![
         ("height", json!(found.height.0)),
         ("blocks_checked", json!(found.blocks_checked)),
@@ -63,7 +67,7 @@ pub(super) fn run(
     }
     facts.extend(Reach::facts(found.reach));
     print(out, output, facts)?;
-    Ok(if ok { ExitCode::Ok } else { ExitCode::Error })
+    Ok(exit_code(ok, accept_incomplete))
 }
 
 /// The findings that are printed.
@@ -110,7 +114,9 @@ fn check(home: &Home, snapshot: Option<&Path>) -> Result<Found, CommandError> {
         found.bad = behind_journal(home, found.height)?;
     }
     if found.bad.is_none() {
-        found.reach = home.extend(&Arc::new(Layered::over(storage)));
+        let (reach, doubts) = home.extend(&Arc::new(Layered::over(storage)));
+        doubts.iter().for_each(Doubt::warn);
+        found.reach = reach;
     }
     Ok(found)
 }

@@ -38,6 +38,9 @@ pub struct RecoverArgs {
     /// Leave out the blocks that are not known to be decided, although their writes may have been acknowledged.
     #[arg(long)]
     decided_only: bool,
+    /// Go on although the result may lack writes that were acknowledged.
+    #[arg(long)]
+    accept_loss: bool,
     /// How the result is printed.
     #[arg(short = 'w', long = "write-out", value_name = "FORMAT", value_enum, default_value_t)]
     output: Output,
@@ -56,8 +59,8 @@ enum Output {
 /// Compares the homes, writes the file, and prints the report to `out`.
 ///
 /// # Errors
-/// When a home cannot be read or its node runs, when no ledger verifies or two ledgers contradict each other, and when
-/// the file exists or cannot be written.
+/// When a home cannot be read or its node runs, when no ledger verifies or two ledgers contradict each other, when the
+/// result may lack acknowledged writes and that is not accepted, and when the file exists or cannot be written.
 pub fn run(args: RecoverArgs, out: &mut impl Write) -> Result<(), CommandError> {
     let takes_stdout = args.out.as_deref().is_some_and(takes_standard_output);
     if let Some(file) =
@@ -84,12 +87,7 @@ pub fn run(args: RecoverArgs, out: &mut impl Write) -> Result<(), CommandError> 
     extension.execute(false)?;
     let decided = extension.height();
     let undecided_requests = extension.execute(!args.decided_only)?;
-    let file = args.out.as_deref();
-    let keys = match file {
-        Some(file) => write_file(file, &ledger, genesis.cluster())?,
-        None => write_state(&*ledger, genesis.cluster(), &mut std::io::sink())?,
-    };
-    let report = Report {
+    let mut report = Report {
         survivors: &survivors,
         roster: extension.roster(),
         faults: genesis.faults(),
@@ -99,15 +97,27 @@ pub fn run(args: RecoverArgs, out: &mut impl Write) -> Result<(), CommandError> 
         undecided_requests,
         left_out: extension.last_left(),
         decided_only: args.decided_only,
-        keys,
-        file,
+        other_build: extension.other_build(),
+        keys: StateCounts::default(),
+        file: None,
+    };
+    let refusal = report.doubt().filter(|_| !args.accept_loss);
+    report.file = args.out.as_deref().filter(|_| refusal.is_none());
+    report.keys = match report.file {
+        Some(file) => write_file(file, &ledger, genesis.cluster())?,
+        None => write_state(&*ledger, genesis.cluster(), &mut std::io::sink())?,
     };
     let mut out: &mut dyn Write = if takes_stdout { &mut remarks() } else { out };
     match args.output {
         Output::Simple => report.print(&mut out)?,
         Output::Json => writeln!(out, "{}", report.json())?,
     }
-    Ok(())
+    refusal.map_or(Ok(()), |doubt| {
+        let message = format!(
+            "acknowledged writes may be missing, so no file was written without --accept-loss: {doubt}"
+        );
+        Err(CommandError::new(ExitCode::InvalidInput, message))
+    })
 }
 
 /// Loads homes of distinct replicas of one cluster. A replica that counted twice would make a loss look impossible.

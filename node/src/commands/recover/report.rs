@@ -1,7 +1,7 @@
 //! What a recovery found, what is certain about its result, and what the operators do next.
 
 use super::survivor::Survivor;
-use crate::commands::ledger::StateCounts;
+use crate::commands::ledger::{Doubt, StateCounts};
 use conclave_consensus::common::quorum::{Faults, Quorums};
 use conclave_consensus::common::roster::Roster;
 use conclave_consensus::common::types::{ReplicaId, Sequence};
@@ -26,6 +26,8 @@ pub(super) struct Report<'a> {
     /// The highest slot that a journal holds and the result does not.
     pub(super) left_out: Option<Sequence>,
     pub(super) decided_only: bool,
+    /// Set if blocks were executed with another build than the owners voted on.
+    pub(super) other_build: Option<Doubt>,
     pub(super) keys: StateCounts,
     pub(super) file: Option<&'a Path>,
 }
@@ -129,7 +131,9 @@ impl Report<'_> {
         }
         let keys = self.keys.written;
         let Some(file) = self.file.map(Path::display) else {
-            return writeln!(out, "Keys in the result: {keys}. Add --out FILE to write them.");
+            let options =
+                if self.doubt().is_some() { "--out FILE --accept-loss" } else { "--out FILE" };
+            return writeln!(out, "Keys in the result: {keys}. Give {options} to write them.");
         };
         writeln!(out, "Keys written to {file}: {keys}. Next:")?;
         writeln!(
@@ -177,7 +181,7 @@ impl Report<'_> {
     }
 
     /// Why the result may lack a write that was acknowledged.
-    fn doubt(&self) -> Option<String> {
+    pub(super) fn doubt(&self) -> Option<String> {
         let reached = |survivor: &Survivor<'_>| survivor.height.max(survivor.decided_through);
         let furthest = self.survivors.iter().max_by_key(|survivor| reached(survivor));
         let (intact, needed) = (self.intact_journals(), self.journals_needed());
@@ -202,7 +206,7 @@ impl Report<'_> {
                 self.quorums().n()
             ))
         } else {
-            None
+            self.other_build.as_ref().map(|doubt| doubt.reason.clone())
         }
     }
 }

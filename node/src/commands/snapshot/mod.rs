@@ -48,6 +48,9 @@ enum SnapshotCommand {
         #[arg(long, value_name = "SECONDS", default_value_t = 10)]
         #[arg(value_parser = clap::value_parser!(u64).range(..=WAIT_MAX_S))]
         wait: u64,
+        /// Save it although it may lack acknowledged writes, as that of a stopped replica always may.
+        #[arg(long)]
+        accept_incomplete: bool,
     },
     /// Check a snapshot against the genesis.
     Verify {
@@ -88,7 +91,9 @@ type Facts = Vec<(&'static str, Value)>;
 pub fn run(args: SnapshotArgs, out: &mut impl Write) -> Result<(), CommandError> {
     let takes_stdout = matches!(&args.command, SnapshotCommand::Save { file: to, .. } | SnapshotCommand::Export { out: to, .. } if takes_standard_output(to));
     let facts = match args.command {
-        SnapshotCommand::Save { file, home, wait } => save::run(&file, &home, wait)?,
+        SnapshotCommand::Save { file, home, wait, accept_incomplete } => {
+            save::run(&file, &home, wait, accept_incomplete)?
+        }
         SnapshotCommand::Verify { file, genesis } => {
             let genesis = genesis::load(genesis)?;
             describe(&SnapshotFile::open(&file)?.read(&genesis, &mut |_| Ok(()))?, &genesis)

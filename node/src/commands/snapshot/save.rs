@@ -4,7 +4,7 @@ use super::{Facts, describe};
 use crate::commands::create_output;
 use crate::commands::ledger::{Extension, Home, unreadable};
 use crate::commands::snapshot_input::{BUFFER_BYTES, fault, progress_bar, secret};
-use crate::commands::{CommandError, own_replica, tell, unwritable};
+use crate::commands::{CommandError, incomplete, own_replica, unwritable};
 use crate::http::order::Order;
 use crate::http::snapshot::{DECIDED_HEADER, PATH, READY_HEADER, Request, STALL_MAX};
 use crate::new_file::NewFile;
@@ -34,8 +34,13 @@ struct Source {
     is_running: bool,
 }
 
-/// Saves the snapshot, and warns if it may lack acknowledged writes.
-pub(super) fn run(path: &Path, directory: &Path, wait_s: u64) -> Result<Facts, CommandError> {
+/// Saves the snapshot, unless it may lack acknowledged writes and that is not accepted.
+pub(super) fn run(
+    path: &Path,
+    directory: &Path,
+    wait_s: u64,
+    accept_incomplete: bool,
+) -> Result<Facts, CommandError> {
     let home = Home::load(directory)?;
     let data = [Kind::Ledger, Kind::Journal].map(|kind| home.path(kind));
     // After a failure a pipe has a part of a snapshot, which no command accepts.
@@ -45,6 +50,10 @@ pub(super) fn run(path: &Path, directory: &Path, wait_s: u64) -> Result<Facts, C
         None => stopped(&home)?,
     };
     let Source { bytes, last_block, is_ready, is_running } = source;
+    if !is_ready && !accept_incomplete {
+        let state = if is_running { "is not ready" } else { "is stopped" };
+        return Err(incomplete(&format!("the replica {state}, and others may have later blocks")));
+    }
 
     let bar = progress_bar("{bar:40.cyan} {percent:>3} %  {msg}  {elapsed} gone", 1);
     let show = |bytes| bar.set_message(DecimalBytes(bytes).to_string());
@@ -71,20 +80,15 @@ pub(super) fn run(path: &Path, directory: &Path, wait_s: u64) -> Result<Facts, C
         }
         (Err(error), None) => return Err(fault("the replica's state", error)),
     };
+    let height = summary.target.height();
+    if last_block > height && !accept_incomplete {
+        return Err(incomplete(&format!(
+            "the certified state ends at block {height} and lacks the writes up to block {last_block}, so try a longer --wait"
+        )));
+    }
     target.finish(NewFile::finish).map_err(|error| unwritable(path, &error))?;
     drop(bar);
 
-    let height = summary.target.height();
-    if last_block > height {
-        tell(&format!(
-            "warning: the snapshot ends at block {height}, and lacks the writes of the blocks from there to {last_block}"
-        ));
-    } else if !is_ready {
-        let state = if is_running { "is not ready" } else { "is stopped" };
-        tell(&format!(
-            "warning: the snapshot ends at block {height}; the replica {state}, and others may have later blocks"
-        ));
-    }
     let mut facts = describe(&summary, &home.genesis);
     facts.push(("up_to_date", json!(is_ready && last_block <= height)));
     Ok(facts)
