@@ -20,7 +20,7 @@ fn a_recovery_keeps_sealed_values_readable() {
     let node = |words: &[&str]| command::run(&binaries::conclave_node(), words).succeeds().stdout;
     let homes = [0, 1].map(|id| text(&old.nodes[id].home));
     assert!(node(&["recover", "--out", &state, &homes[0], &homes[1]]).contains("--continue"));
-    node(&["snapshot", "save", &snapshot, "--home", &homes[0]]);
+    node(&["snapshot", "save", &snapshot, "--accept-incomplete", "--home", &homes[0]]);
     node(&[
         "snapshot",
         "export",
