@@ -133,7 +133,8 @@ fn a_running_mirror_notices_a_restore_that_it_has_slept_through() {
     cluster.stop_all();
     sh(&cluster, "rm -r net/node?; mv backup/* net").succeeds();
     cluster.start_all();
-    sh(&cluster, "for i in $(seq 20); do client 1 put t/$i 1; done").succeeds();
+    cluster.accept_loss();
+    sh(&cluster, "for i in $(seq 20); do client 0 put t/$i 1; done").succeeds();
     mirror.signal(Signal::CONT);
     assert_eq!(mirror.ends(), Some(4), "{}", mirror.output());
     assert_eq!(postgres.sql("SELECT key FROM t"), "t/lost");
