@@ -6,10 +6,12 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from conclave_verify import Genesis
 from conclave_verify.document import Node
-from conclave_verify.encoding import number
+from conclave_verify.encoding import number, sized
 from conclave_verify.hashes import digest, hash_in
 from conclave_verify.header import Header
 from conclave_verify.members import Member, encode_members
+from conclave_verify.reading import of_request
+from conclave_verify.request import tag_of
 from conclave_verify.signatures import Kind, prefix
 
 _KEYS = [Ed25519PrivateKey.from_private_bytes(bytes([it]) * 32) for it in range(5)]
@@ -46,19 +48,32 @@ class Forge:
         )
         self._genesis = Genesis.parse(self.toml)
 
-    def receipt(self, *epochs: Any, result: bytes = _OPENED, **fields: object) -> Any:
-        """Sign the receipt of a new session, whose header has these fields."""
+    def receipt(
+        self,
+        *epochs: Any,
+        operations: bytes | None = None,
+        result: bytes = _OPENED,
+        **fields: object,
+    ) -> Any:
+        """Sign the receipt of these operations or of a new session. Its header has these fields."""
         request = _PUBLIC[_CLIENT] + bytes(4 + 8 + 1 + 16)
+        body: Any = {"open_session": {"opened": 0, "close": None, "nonce": "00" * 16}}
+        asked, answered = ["open a session"], ["opened session 1"]
+        if operations is not None:
+            numbers = {"session": 1, "number": 1, "acknowledged": 0}
+            body = {"submit": numbers | {"operations": operations.hex()}}
+            request = _PUBLIC[_CLIENT] + number(1, 4) + b"".join(map(number, numbers.values()))
+            request += sized(operations)
+            asked, answered = of_request(operations, result)
         leaf = digest("merkle-leaf", digest("request", request), result)
         block = self._header(20, results_root=hash_in("merkle-root", number(1) + leaf).hex())
         if epochs:
             block |= {"epoch": 1, "next_epoch": 1, "membership": epochs[-1]["header"]["membership"]}
         block |= fields
-        body = {"open_session": {"opened": 0, "close": None, "nonce": "00" * 16}}
         message = prefix(self._genesis.cluster, Kind.REQUEST) + request
         return {
-            "format": "conclave receipt, version 1",
-            "reading": {"asked": ["open a session"], "answered": ["opened session 1"]},
+            "format": f"conclave receipt, version {1 if tag_of(operations) is None else 2}",
+            "reading": {"asked": asked, "answered": answered},
             "request": {"client": _PUBLIC[_CLIENT].hex(), "body": body},
             "signature": _KEYS[_CLIENT].sign(message).hex(),
             "result": result.hex(),

@@ -63,11 +63,12 @@ class Input(Case):
 
     def test_false_words_never_reach_the_output(self) -> None:
         file = self.write(_TEXT.replace("9:00", "8:00").encode())
-        _, facts, errors = run("receipt", file, "--genesis", GENESIS)
-        put = {"operation": "put", "key": "shop/opens", "value": "9:00"}
-        self.assertEqual(facts["asked"]["then"], [put])
+        code, facts, errors = run("receipt", file, "--genesis", GENESIS)
+        self.assertEqual((code, facts["proven"]), (1, False))
         self.assertNotIn("8:00", str(facts))
-        self.assertIn("not verified", errors)
+        self.assertIn("`reading.asked`", errors)
+        put = {"operation": "put", "key": "shop/opens", "value": "9:00"}
+        self.assertEqual(self.verdict("receipt", _PATH, GENESIS)["asked"]["then"], [put])
 
     def test_the_age_is_bounded_in_both_directions(self) -> None:
         then_ms = load(_PATH)["block"]["timestamp"]

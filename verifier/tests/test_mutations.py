@@ -46,9 +46,7 @@ def _places(value: Any) -> Iterator[tuple[Any, Any]]:
     if isinstance(value, dict | list):
         for name in value if isinstance(value, dict) else range(len(value)):
             yield value, name
-            # Only `conclave` compares these words with the bytes.
-            if name != "reading":
-                yield from _places(value[name])
+            yield from _places(value[name])
 
 
 def _replacements(value: Any, random: Random) -> list[Any]:

@@ -4,7 +4,7 @@ from typing import Any
 
 from . import extended_shapes, governance_shapes, store_shapes
 from .encoding import Reader
-from .errors import NotProvenError
+from .errors import NotProvenError, require
 from .request import Tag, tag_of
 from .shapes import Maybe, Shape, read, shown_bytes
 
@@ -29,6 +29,8 @@ ANSWERS: Kinds = {
 }
 """The same for answers."""
 
+_OPERATIONS_MAX = 16_384
+_VOTE_LEASES_MAX = 1024
 _OTHER_RESULTS: dict[str, Shape] = {
     "Opened": {"session": "u64"},
     "Duplicate": store_shapes.POSITION,
@@ -47,6 +49,18 @@ def account(body: bytes, result: bytes) -> dict[str, object]:
     }
 
 
+def outcome_of(result: bytes) -> str:
+    """Return the `outcome` of the account that has this encoded result."""
+    return _outcome(_result(result))
+
+
+def read_result(result: bytes) -> tuple[str, Any]:
+    """Return the variant of an encoded result, and its content. An answer stays encoded."""
+    reader = Reader(result, "its result")
+    kind = reader.variant("Executed", *_OTHER_RESULTS)
+    return kind, reader.sized() if kind == "Executed" else read(reader, _OTHER_RESULTS[kind])
+
+
 def decode(data: bytes, kinds: Kinds) -> Any:
     """Decode operations or an answer by their tag. Anything else is `Undecoded`."""
     tag = tag_of(data)
@@ -55,9 +69,30 @@ def decode(data: bytes, kinds: Kinds) -> Any:
         name, shape = kinds[tag]
         value = read(reader, shape)
         reader.end()
+        require(_is_within_limits({name: value}), "it has too many parts")
     except (KeyError, NotProvenError):
         return {"Undecoded": shown_bytes(data)}
     return {name: value}
+
+
+def _is_within_limits(decoded: Any) -> bool:
+    match decoded:
+        case {"LeaseVote": vote}:
+            return len(vote["leases"]) <= _VOTE_LEASES_MAX
+        case _:
+            return _parts(decoded.get("StoreCall")) <= _OPERATIONS_MAX
+
+
+def _parts(call: Any) -> int:
+    """Count the compares and operations in the transactions of a store call."""
+    match call:
+        case {"Op": op}:
+            return _parts(op)
+        case {"Txn": txn}:
+            ops = txn["then"] + txn["otherwise"]
+            return len(txn["compares"]) + len(ops) + sum(map(_parts, ops))
+        case _:
+            return 0
 
 
 def _request(body: bytes) -> tuple[object, object]:
@@ -76,11 +111,8 @@ def _request(body: bytes) -> tuple[object, object]:
 
 
 def _result(result: bytes) -> object:
-    reader = Reader(result, "its result")
-    kind = reader.variant("Executed", *_OTHER_RESULTS)
-    if kind == "Executed":
-        return decode(reader.sized(), ANSWERS)
-    return {kind: read(reader, _OTHER_RESULTS[kind])}
+    kind, content = read_result(result)
+    return decode(content, ANSWERS) if kind == "Executed" else {kind: content}
 
 
 def _outcome(result: object) -> str:

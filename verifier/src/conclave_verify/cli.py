@@ -62,7 +62,6 @@ def _run(options: argparse.Namespace) -> Fields:
         check = partial(receipt, pins=pins, max_age_ms=options.max_age, demand=demand)
         proven = _load(options.file, check)
         _warn_of_former_members(proven, pins)
-        _say("note: rely on this output; the words under `reading` in the file are not verified")
         return report.of_receipt(proven)
     fence = partial(verify_token, at_least=options.at_least, strict=options.strict, pins=pins)
     token = _load(options.file, lambda data: fence(data, genesis, options.lock))

@@ -1,4 +1,4 @@
-"""What a request asked and got, decoded from its signed bytes and never from `reading`."""
+"""What a request asked and got, decoded from its signed bytes."""
 
 from collections.abc import Callable
 from contextlib import suppress

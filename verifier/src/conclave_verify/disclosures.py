@@ -1,6 +1,5 @@
 """Disclosures of sealed values (formats.md, "Sealed values")."""
 
-import base64
 import json
 import re
 from collections import Counter
@@ -18,6 +17,7 @@ from .genesis import Genesis
 from .hashes import digest
 from .receipts import verify_any
 from .request import Request
+from .shapes import raw_bytes
 from .store_call import StoreCall, puts_that_ran
 
 DISCLOSURE_FORMAT = "conclave disclosure, version 1"
@@ -69,7 +69,7 @@ def _successful_input(proven: ProvenRequest | ProvenValue) -> bytes:
         asked = decode(proven.request.operations or b"", REQUESTS)
         match asked, decode(proven.request.outcome.answer or b"", ANSWERS):
             case {"Application": {"Call": call}}, {"Application": {"reply": {"Ok": _}}}:
-                return _bytes(call["input"])
+                return raw_bytes(call["input"])
     return b""
 
 
@@ -152,7 +152,8 @@ def _commitment(stored: bytes) -> bytes | None:
 def _stored(proven: ProvenRequest | ProvenValue) -> Iterator[tuple[bytes, bytes]]:
     """Yield the proven row, or the writes of a request in their order, of which the last counts."""
     if isinstance(proven, ProvenRequest):
-        yield from ((_bytes(key), _bytes(value)) for key, value in _shown_puts(proven.request))
+        for key, value in _shown_puts(proven.request):
+            yield raw_bytes(key), raw_bytes(value)
         with suppress(NotProvenError):
             call = StoreCall.decode(proven.request)
             kept = iter(call.kept)
@@ -181,7 +182,3 @@ def _shown_puts(request: Request) -> list[Any]:
             return [(it["key"], it["put"][1]) for it in answer["writes"] if it["put"]]
         case _:
             return []
-
-
-def _bytes(shown: Any) -> bytes:
-    return shown.encode() if isinstance(shown, str) else base64.b64decode(shown["base64"])

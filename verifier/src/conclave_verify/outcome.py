@@ -10,9 +10,10 @@ class Outcome:
     """What the ledger did with a request.
 
     Attributes:
-        kind: "executed", "opened", "duplicate" or "refused".
-        answer: With "executed", the encoded answer, which may still be a refusal.
-        refusal: With "refused", the name of the refusal.
+        kind: "executed", "opened", "duplicate" or "refused", also by the store or an application.
+            A call whose idempotency key has run before is "repeated".
+        answer: The encoded answer of the store, of governance or of an application.
+        refusal: The name of the refusal, if the request did not get as far as an answer.
     """
 
     kind: str

@@ -1,7 +1,9 @@
 """Receipts of all versions, and proofs of values (formats.md, "Receipts")."""
 
+from dataclasses import replace
 from itertools import pairwise
 
+from .account import outcome_of
 from .document import Node
 from .encoding import Reader
 from .epochs import EpochChain
@@ -11,7 +13,8 @@ from .genesis import Genesis
 from .header import Header
 from .history import History
 from .organization import listed_organization
-from .request import VERSION_4, tag_of, verify_request
+from .reading import check_reading, of_request, of_value
+from .request import VERSION_4, Request, tag_of, verify_request
 from .rows import Rows
 from .trie import proven_row
 
@@ -39,12 +42,14 @@ def verify_attested(file: Node, genesis: Genesis) -> ProvenRequest:
     chain = _verify_common(file, genesis, *_REQUEST_FIELDS)
     block = Header.parse(file["block"])
     signers = chain.attesters(block, file["attestations"])
-    request = verify_request(file, block)
+    request = _verify_request(file, block)
     # Releases up to 0.3 wrote version 1 for a tagged operation, which their clusters refused.
     allows_2 = "bundle" in file or request.tag is not None
     needs_2 = "bundle" in file or (allows_2 and tag_of(request.outcome.answer) is not None)
     fits = {_VERSION_1: not needs_2, _VERSION_2: allows_2, VERSION_4: True}
     require(fits[version], "its version does not fit its request")
+    words = of_request(request.operations, request.result, knows_tags=version != _VERSION_1)
+    check_reading(file, words, may_show_characters=True)
     organization = listed_organization(request, genesis)
     return ProvenRequest(block, signers, History(chain, block), request, organization, None)
 
@@ -71,7 +76,8 @@ def _verify_certified(file: Node, genesis: Genesis) -> ProvenRequest:
         rows.check_top(linked[-1])
         chain.check_earlier(block)
         signed, signers = checkpoint.header, checkpoint.signers
-    request = verify_request(file, block)
+    request = _verify_request(file, block)
+    check_reading(file, of_request(request.operations, request.result))
     organization = rows.organization(request) or listed_organization(request, genesis)
     history = History(chain, signed, checkpoint, linked, is_attested)
     return ProvenRequest(
@@ -85,17 +91,22 @@ def _verify_value(file: Node, genesis: Genesis) -> ProvenValue:
     key = file["key"].hex()
     row = proven_row(file["row"], "store", key, checkpoint.state_root)
     entry = None if row is None else _entry(key, row)
+    check_reading(file, of_value(key, entry))
     history = History(chain, checkpoint.header, checkpoint, is_attested=False)
     return ProvenValue(checkpoint.header, checkpoint.signers, history, key, entry)
 
 
 def _verify_common(file: Node, genesis: Genesis, *other_fields: str) -> EpochChain:
     file.fields(*_COMMON_FIELDS, *other_fields)
-    # No signature covers these words, so only their shape is checked, and no caller gets them.
-    reading = file["reading"].fields("asked", "answered")
-    for line in reading["asked"].items() + reading["answered"].items():
-        line.text()
     return EpochChain(genesis, file["epochs"])
+
+
+def _verify_request(file: Node, block: Header) -> Request:
+    request = verify_request(file, block)
+    if request.outcome.answer is None:
+        return request
+    # The ledger records every request that gets an answer as executed, even if that is a refusal.
+    return replace(request, outcome=replace(request.outcome, kind=outcome_of(request.result)))
 
 
 def _entry(key: bytes, row: bytes) -> Entry:

@@ -3,6 +3,7 @@
 import base64
 from collections.abc import Callable
 from dataclasses import dataclass
+from typing import Any
 
 from .encoding import Reader
 from .errors import require
@@ -88,6 +89,18 @@ def shown_bytes(data: bytes) -> object:
         return data.decode()
     except UnicodeDecodeError:
         return {"base64": base64.b64encode(data).decode()}
+
+
+def raw_bytes(shown: Any) -> bytes:
+    """Return the bytes that an account shows in this form. Bytes stay as they are."""
+    if isinstance(shown, bytes):
+        return shown
+    return shown.encode() if isinstance(shown, str) else base64.b64decode(shown["base64"])
+
+
+def variant(shown: Any) -> tuple[str, Any]:
+    """Return the name and the content of a variant as an account shows it."""
+    return (shown, None) if isinstance(shown, str) else next(iter(shown.items()))
 
 
 def _scalar(reader: Reader, kind: str) -> object:

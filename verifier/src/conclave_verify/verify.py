@@ -25,7 +25,7 @@ def verify_receipt(
     """Verify a receipt, the proof of a value, a disclosure, or the receipt `held` of a token file.
 
     Args:
-        data: The content of the file. Its field `reading` is not verified.
+        data: The content of the file.
         genesis: The cluster's genesis, from somebody you trust.
         pins: Results of this function for files that you trust.
         max_age_ms: How old the block may be, by this machine's clock.
