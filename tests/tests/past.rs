@@ -50,6 +50,19 @@ fn assert_story(cluster: &Cluster, options: &str) {
 }
 
 #[test]
+fn a_day_ends_at_the_same_instant_whatever_time_zones_the_machine_has() {
+    let cluster = Cluster::start_with(&Setup::raft());
+    // A zone in the format of RFC 8536, with one type of local time, which is UTC.
+    let counts = [0_u32, 0, 0, 0, 1, 4].map(u32::to_be_bytes).concat();
+    let utc = [&b"TZif"[..], &[0; 16], &counts, &[0; 6], b"UTC\0"].concat();
+    std::fs::create_dir_all(cluster.scratch("zones/Asia")).unwrap();
+    std::fs::write(cluster.scratch("zones/Asia/Tokyo"), utc).unwrap();
+    sh(&cluster, "export TZDIR=$PWD/zones; client 0 get a --at 2999-12-31 --zone Asia/Tokyo")
+        .exits(1)
+        .says(&["2999-12-31T15:00:00"]);
+}
+
+#[test]
 fn deleted_keys_are_read_at_a_date_listed_with_their_authors_and_brought_back() {
     let cluster = Cluster::start();
     sh(&cluster, STORY).succeeds();
