@@ -1,8 +1,10 @@
 //! Proofs of values and organizations, and receipts of blocks that their members cannot attest any more.
 
+use conclave_client::Client;
 use conclave_config::home::client_config::ClientHome;
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_tests::command::Outcome;
+use conclave_tests::node::Node;
 use conclave_tests::{Cluster, Setup, Workload, binaries, command, wait};
 use serde_json::{Value, json};
 use std::fs;
@@ -100,6 +102,37 @@ fn a_receipt_shows_the_whole_read_and_survives_javascript() {
         let shown = client("receipt verify FILE --genesis GENESIS").stdout;
         assert!(shown.contains(r#"Range {from: "shop/", to: "shop/0", limit: "#), "{shown}");
     }
+}
+
+#[test]
+fn a_receipt_that_would_lack_the_organization_is_written_only_on_request() {
+    let cluster = Cluster::start();
+    cluster.wait_owned();
+    add_shop(&cluster);
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let home = ClientHome::load(cluster.base().join("shop")).expect("a home");
+    let shop = runtime
+        .block_on(async { Client::connect(home) })
+        .expect("a client")
+        .with_timeout(wait::DEADLINE);
+    // Of two quick writes, the second one usually has to wait for its checkpoint.
+    wait::until("a write without a checkpoint", || {
+        let put = || runtime.block_on(shop.put(b"shop/a", b"1")).expect("it is written").1.height;
+        let [_, height] = [put(), put()].map(|it| it.to_string());
+        cluster.nodes[2..].iter().for_each(Node::pause);
+        let get = ["receipt", "get", "shop/a", "--height", &height, "--out=-", "--timeout=10s"];
+        let (whole, older) = (
+            cluster.conclave(0, &get),
+            cluster.conclave(0, &[&get[..], &["--receipt-version=2"]].concat()),
+        );
+        cluster.nodes[2..].iter().for_each(Node::resume);
+        if whole.stdout.contains("checkpoint") {
+            return Err("it has one".to_owned());
+        }
+        assert_eq!(whole.exits(2).says(&["--receipt-version 2"]).stdout, "");
+        older.succeeds();
+        Ok(())
+    });
 }
 
 #[test]

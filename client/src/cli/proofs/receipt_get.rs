@@ -2,6 +2,7 @@
 
 use clap::Args;
 use conclave_client_lib::browse::{BrowseError, Browser, Change, HistoryOptions};
+use conclave_client_lib::for_cli::BEFORE_VERSION_3;
 use conclave_client_lib::text::insert_bytes;
 use conclave_config::ExitCode;
 use conclave_consensus::clients::receipt::Facts;
@@ -86,10 +87,20 @@ impl GetReceipt {
         let (browser, mut change, fetched, text) = closing(&client, fetch).await?;
         warn_of_suspects(&browser);
         if let Some(why) = &fetched.incomplete {
-            warn(&format!(
+            let lack = format!(
                 "the receipt proves no application's version, and an organization only if the genesis lists the \
                  client: {why}"
-            ));
+            );
+            // Such a cluster has no receipt that proves more.
+            if why != BEFORE_VERSION_3 {
+                let option =
+                    if self.disclose { "" } else { ", or accept that with --receipt-version 2" };
+                return Err(Failure::new(
+                    ExitCode::Unreachable,
+                    format!("nothing was written, because {lack}\n  try again{option}"),
+                ));
+            }
+            warn(&lack);
         }
         if common.format(Format::Simple) != Format::Json {
             // The sentence names no more than the file proves.
