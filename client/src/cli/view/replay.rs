@@ -64,16 +64,22 @@ async fn writable(State(site): State<Site>) -> Reply {
 /// Writes a key. Replies with the height of its block, the receipt and the messages.
 async fn put(State(site): State<Site>, Json(Put { key, value }): Json<Put>) -> Reply {
     let began = Instant::now();
-    let (version, committed) = site.client.put(key.as_bytes(), value.as_bytes()).await?;
+    let (version, committed) = match site.client.put(key.as_bytes(), value.as_bytes()).await {
+        Err(error) if error.is_unknown() => {
+            return Ok(Json(json!({ "error": error.to_string(), "is_unknown": true })));
+        }
+        result => result?,
+    };
     let write = Write { took: began.elapsed(), attesters: committed.attesters() };
     tokio::time::sleep(SETTLE).await;
-    let rows = site.client.status_from_afar(STATUS_TIMEOUT).await?;
-    let cluster = Cluster::now(site.client.genesis(), &rows);
+    // The write is final, so a missing replay must not look like its failure.
+    let rows = site.client.status_from_afar(STATUS_TIMEOUT).await.ok();
+    let cluster = rows.as_ref().map(|rows| Cluster::now(site.client.genesis(), rows));
     Ok(Json(json!({
         "version": version,
         "height": committed.height.0,
         "receipt": committed.receipt().and_then(|receipt| String::from_utf8(receipt).ok()),
-        "replay": block(&cluster, committed.height.0, Some(&write)),
+        "replay": cluster.and_then(|it| block(&it, committed.height.0, Some(&write))),
     })))
 }
 

@@ -60,6 +60,7 @@ function openForm(prefix, onWritten) {
   const key = field("key", { value: `${prefix}greeting`, required: true, maxlength: 4096 });
   const value = field("value", { value: "hello" });
   const [button, problem] = [h("button.main", "Write"), h("p.alarm", { role: "alert" })];
+  let isInDoubt = false;
   const onsubmit = async event => {
     event.preventDefault();
     const write = { key: key.value, value: value.value };
@@ -68,7 +69,9 @@ function openForm(prefix, onWritten) {
       onWritten({ ...write, ...await call("put", write) });
       if (button.isConnected) dialog.close();
     } catch (error) {
-      [button.disabled, button.textContent, problem.textContent] = [false, "Write", error.message];
+      const earlier = isInDoubt ? " An earlier attempt may have taken effect, or may still." : "";
+      [button.disabled, button.textContent, problem.textContent] = [false, "Write", error.message + earlier];
+      isInDoubt ||= error.isUnknown;
     }
   };
   const dialog = openDialog("Write something", h("form", { onsubmit },

@@ -16,7 +16,7 @@ function create() {
   const [organizations, proposals] = [card("organizations", listed), card("proposals", refusal, proposed)];
   const cards = h(".cards", organizations.element, proposals.element);
   const foot = legend();
-  const read = reader(draw);
+  const [read, voting] = [reader(draw), new Set()];
   head.show("Asking the replicas…", "");
   cards.hidden = true;
 
@@ -42,7 +42,11 @@ function create() {
   }
 
   async function approve(id) {
+    // The second half of a double click would be denied, and the page would report that of a vote that counts.
+    if (voting.has(id)) return;
+    voting.add(id);
     refusal.textContent = await call("approve", { id }).then(() => "", error => error.message);
+    voting.delete(id);
     read(true);
   }
 
