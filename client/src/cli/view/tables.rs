@@ -9,7 +9,7 @@ use axum::{Json, Router};
 use conclave_client_lib::client::Client;
 use conclave_consensus::clients::client::page_reader::Paged;
 use conclave_consensus::clients::frames::page_wire::PageQuery;
-use conclave_consensus::execution::kv::call::{KeyRange, Range};
+use conclave_consensus::execution::kv::call::{KeyRange, Range, Revision};
 use conclave_consensus::execution::kv::prefix_end;
 use conclave_consensus::execution::past::Selection;
 use futures_util::stream;
@@ -46,6 +46,8 @@ struct Asked {
     filter: String,
     /// The date, time or block to look back to; empty for the present.
     at: String,
+    /// The store's revision at which the present was first read, so that all pages and the export show one state.
+    revision: Option<Revision>,
     decrypts: bool,
     /// The first key of a later page.
     from: Option<Vec<u8>>,
@@ -56,6 +58,7 @@ struct Asked {
 struct Shown {
     key: Vec<u8>,
     at: String,
+    revision: Option<Revision>,
     sha256: String,
 }
 
@@ -86,7 +89,9 @@ async fn tables(State(site): State<Site>, Json(Asked { prefix, .. }): Json<Asked
     let (client, mut found) = (reader(&site), Vec::new());
     let mut keys = KeyRange::prefix(prefix.as_bytes());
     for _ in 0..SEARCHES_MAX {
-        let Some(first) = page(&client, keys.clone(), 1).await?.page.entries.pop() else { break };
+        let Some(first) = page(&client, keys.clone(), None, 1).await?.page.entries.pop() else {
+            break;
+        };
         let key = first.entry.key;
         let Some(slash) = key.iter().skip(prefix.len()).position(|byte| *byte == b'/') else {
             keys.from = [&key[..], &[0]].concat();
@@ -103,13 +108,23 @@ async fn tables(State(site): State<Site>, Json(Asked { prefix, .. }): Json<Asked
     Ok(Json(json!({ "tables": found })))
 }
 
+/// Replies with a page of rows. The first page of the present also names its block and its revision.
 async fn rows(State(site): State<Site>, Json(asked): Json<Asked>) -> Reply {
     let (source, prefix, mut grid) =
         (asked.source(&reader(&site)), asked.prefix.as_bytes(), Grid::default());
     let mut keys = KeyRange::prefix(&source.prefix[..]);
     keys.from = keys.from.max(asked.from.clone().unwrap_or_default());
     let Some((mut past, selection)) = look_back(&site, keys.clone(), &asked.at).await? else {
-        let Paged { page, .. } = page(&source.client, keys, ROWS_SHOWN as u64 + 1).await?;
+        let (height, revision) = match asked.revision {
+            Some(revision) => (None, revision),
+            // On a busy ledger, a page without a revision may be older or newer than the block that comes with it.
+            None => {
+                let Paged { tip, .. } = first_page(&source.client, PageQuery::barrier()).await?;
+                (Some(tip.height.0), tip.revision)
+            }
+        };
+        let Paged { page, .. } =
+            page(&source.client, keys, Some(revision), ROWS_SHOWN as u64 + 1).await?;
         let next = page.entries.get(ROWS_SHOWN).map(|it| it.entry.key.clone()).or(page.next);
         let shown = page.entries.into_iter().take(ROWS_SHOWN);
         let (mut entries, written): (Vec<_>, Vec<_>) =
@@ -118,7 +133,9 @@ async fn rows(State(site): State<Site>, Json(asked): Json<Asked>) -> Reply {
         for (entry, inputs) in entries.iter().zip(inputs) {
             grid.push(prefix, (&entry.key, &entry.value), inputs.has_plaintext);
         }
-        return Ok(Json(json!({"grid": grid.into_json(), "next": next})));
+        return Ok(Json(
+            json!({"grid": grid.into_json(), "next": next, "height": height, "revision": revision}),
+        ));
     };
     let (mut lines, mut next) = (
         Lines::new(&past, &selection, Some(ROWS_SHOWN as u32 + 1), Opener::Copy(&source, |_| true)),
@@ -143,14 +160,22 @@ async fn rows(State(site): State<Site>, Json(asked): Json<Asked>) -> Reply {
 /// Replies with the bytes of a value.
 async fn value(
     State(site): State<Site>,
-    Json(Shown { key, at, sha256 }): Json<Shown>,
+    Json(Shown { key, at, revision, sha256 }): Json<Shown>,
 ) -> Result<impl IntoResponse, Problem> {
     let value = match look_back(&site, KeyRange::key(key.clone()), &at).await? {
         Some((mut past, selection)) => {
             let page = past.next(&mut past.pages(&selection), 1).await?;
             page.and_then(|mut it| it.changes.pop()?.put).map(|(_, value)| value.into_vec())
         }
-        None => reader(&site).with_envelopes().get(&key).await?.0.map(|it| it.value),
+        None => {
+            let client = reader(&site).with_envelopes();
+            page(&client, KeyRange::key(key), revision, 1)
+                .await?
+                .page
+                .entries
+                .pop()
+                .map(|it| it.entry.value)
+        }
     };
     let value = value
         .filter(|it| grid::sha256(it) == sha256)
@@ -168,7 +193,7 @@ async fn export(
         Some((mut past, selection)) => {
             spooled(&mut past, (&selection, None), Some(&source), &options).await?.0
         }
-        None => Spool::fill(&source, None, &options, drop).await?.0,
+        None => Spool::fill(&source, asked.revision, &options, drop).await?.0,
     };
     // A header holds only ASCII, and a seal's name may have any character.
     let remarks = [spool.remarks(&source.decryption), Vec::from_iter(source.opened_seals())]
@@ -200,7 +225,16 @@ fn reader(site: &Site) -> Client {
     Client::clone(&site.client).with_consistency(site.client.consistency_of_inquiries())
 }
 
-async fn page(client: &Client, keys: KeyRange, entries_max: u64) -> Result<Paged, Problem> {
-    let query = PageQuery { entries_max, counts: false, ..PageQuery::first(&Range::new(keys)) };
+async fn page(
+    client: &Client,
+    keys: KeyRange,
+    revision: Option<Revision>,
+    entries_max: u64,
+) -> Result<Paged, Problem> {
+    let first = PageQuery::first(&Range { revision, ..Range::new(keys) });
+    first_page(client, PageQuery { entries_max, counts: false, ..first }).await
+}
+
+async fn first_page(client: &Client, query: PageQuery) -> Result<Paged, Problem> {
     Ok(client.pages(query).next().await?.expect("even an empty range has a page"))
 }

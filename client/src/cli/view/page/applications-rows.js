@@ -12,34 +12,42 @@ const TYPING_MS = 250;
 export function rowsCard() {
   /** The first key and the number of earlier rows, for each page up to the shown one and for the next. */
   let [pages, following] = [[], null];
-  /** The application's prefix, and the block at which the shown page was read, if it is of the past. */
-  let [opened, height, typing] = [null, null, 0];
-  const restart = () => show([{ from: null, before: 0 }], at.value);
+  /** The application's prefix, and the newest read. */
+  let [opened, reading, typing] = [null, null, 0];
+  /** What the grid has: the `choice` of the controls, the `height` of its block, and what is `asked` for more of that block. */
+  let shown = null;
+  const choice = () => ({ prefix: table.value, filter: filter.value, at: at.value, decrypts: decrypts.checked });
+  const restart = () => {
+    clearTimeout(typing);
+    show([{ from: null, before: 0 }], { choice: choice(), asked: choice() });
+  };
   const soon = () => {
     clearTimeout(typing);
     typing = setTimeout(restart, TYPING_MS);
   };
   const table = h("select", { "aria-label": "Table", onchange: restart });
   const filter = h("input", { type: "search", name: "filter", spellcheck: "false", oninput: soon });
-  const at = h("input", { type: "search", name: "at", placeholder: "now", spellcheck: "false", title: "A day in UTC such as 2026-12-31, a time such as 2026-12-31T17:00, or block:N", onchange: restart });
+  const at = h("input", { type: "search", name: "at", placeholder: "now", spellcheck: "false", title: "A day in UTC such as 2026-12-31, a time such as 2026-12-31T17:00, or block:N", onchange: restart,
+    // Escape clears the field without a `change`.
+    oninput: () => at.value || restart() });
   const decrypts = h("input", { type: "checkbox", onchange: restart });
-  const back = h("button.end", { onclick: () => pages.length > 1 && show(pages.slice(0, -1), pinned()) }, "Previous");
-  const next = h("button.following", { onclick: () => following && show([...pages, following], pinned()) }, "Next");
+  const back = h("button.end", { onclick: () => pages.length > 1 && show(pages.slice(0, -1), shown) }, "Previous");
+  const next = h("button.following", { onclick: () => following && show([...pages, following], shown) }, "Next");
   const [grid, status] = [h(".sheet", { tabindex: 0, role: "region", "aria-label": "Grid" }), h("span.soft", { role: "status" })];
+  const saved = h("span.soft", { role: "status" });
   const tools = h(".row.sheet-tools", table, h("label", "Key begins with", filter), h("label", "As of (YYYY-MM-DD)", at),
-    h("label", decrypts, "Decrypt sealed inputs"), h("button.main.end", { onclick: save }, "Download as CSV"));
-  const frame = card("tabled", tools, grid, h(".row.sheet-tools", status, back, next));
+    h("label", decrypts, "Decrypt sealed inputs"), h("button.end.refresh", { onclick: restart }, "Refresh"), h("button.main", { onclick: save }, "Download as CSV"));
+  const frame = card("tabled", tools, grid, h(".row.sheet-tools", status, saved, back, next));
   const [newest, say] = [newestOnly(), text => fill(status, foreign(text))];
-  const asked = when => ({ prefix: table.value, filter: filter.value, at: when, decrypts: decrypts.checked });
-  const pinned = () => (height ? `block:${height}` : "");
+  const report = text => fill(saved, foreign(text));
 
   /** Shows the rows under this prefix. They stay as they are if the user comes back from a row's history. */
   function open(prefix, certainty) {
     frame.head("Rows", "", certainty);
     if (prefix === opened) return;
     [opened, filter.value, at.value] = [prefix, "", ""];
-    fill(grid);
-    say("Reading…");
+    fill(table);
+    clear("Reading…");
     newest(call("tables", { prefix }), ({ tables }) => {
       fill(table, tables.map(it => h("option", { value: it }, it)), h("option", { value: prefix }, "All its keys"));
       restart();
@@ -49,24 +57,30 @@ export function rowsCard() {
     });
   }
 
-  function show(wanted, when) {
+  function show(wanted, view) {
     const { from, before } = wanted.at(-1);
-    newest(call("tables/rows", { ...asked(when), from }), read => {
+    reading = newest(call("tables/rows", { ...view.asked, from }), read => {
       const { columns, rows } = read.grid;
       const end = before + rows.length;
-      [pages, following, height] = [wanted, read.next && { from: read.next, before: end }, read.height];
+      const [height, isPast] = [view.height ?? read.height, !read.revision];
+      shown = { choice: view.choice, height, asked: { ...view.asked, at: isPast ? `block:${height}` : "", revision: read.revision } };
+      [pages, following] = [wanted, read.next && { from: read.next, before: end }];
+      fill(saved);
       [back.ariaDisabled, next.ariaDisabled] = [pages.length === 1, !following];
       const names = columns.length === 0 && rows.length > 0 ? ["value"] : columns;
-      const titles = ["key", ...names, ...height ? ["Written by", "Ledger time, UTC"] : []];
+      const titles = ["key", ...names, ...isPast ? ["Written by", "Ledger time, UTC"] : []];
       fill(grid, h("table", h("thead", h("tr", titles.map(it => h("th", { scope: "col" }, foreign(it))))), h("tbody", rows.map(it => row(it, names)))));
       grid.scrollTop = 0;
       const count = end === before ? "There are no rows" : `Rows ${number(before + 1)} to ${number(end)}`;
-      say([`${count}${height ? `, after block ${number(height)}` : ""}.`, ...(read.warnings ?? []).map(it => `${capital(it)}.`)].join(" "));
-    }, sentence => {
-      [pages, following, back.ariaDisabled, next.ariaDisabled] = [[], null, true, true];
-      fill(grid);
-      say(sentence);
-    });
+      say([`${count}, after block ${number(height)}.`, ...(read.warnings ?? []).map(it => `${capital(it)}.`)].join(" "));
+    }, clear);
+  }
+
+  function clear(sentence) {
+    [shown, pages, following, back.ariaDisabled, next.ariaDisabled] = [null, [], null, true, true];
+    fill(grid);
+    fill(saved);
+    say(sentence);
   }
 
   function row({ id, key, name, cells, binary, written }, names) {
@@ -83,22 +97,29 @@ export function rowsCard() {
 
   async function saveValue(key, name, { sha256 }) {
     try {
-      download(`${fileName(name)}.bin`, await (await call("tables/value", { key, at: pinned(), sha256 })).blob());
+      download(`${fileName(name)}.bin`, await (await call("tables/value", { ...shown.asked, key, sha256 })).blob());
     } catch (error) {
-      say(error.message);
+      report(error.message);
     }
   }
 
+  /** Saves all pages of what the grid shows. */
   async function save() {
-    const name = `${fileName([table.value, filter.value, at.value].join(" "))}.csv`;
-    say("Exporting…");
+    // The click may be what ends the typing, so the grid first catches up with the controls.
+    await reading;
+    if (table.value && JSON.stringify(choice()) !== JSON.stringify(shown?.choice)) restart();
+    await reading;
+    if (!shown) return;
+    const { asked, height } = shown;
+    const name = `${fileName(`${asked.prefix} ${asked.filter} block ${height}`)}.csv`;
+    report("Exporting…");
     try {
-      const response = await call("tables/export", asked(at.value));
+      const response = await call("tables/export", asked);
       const remarks = decodeURIComponent(response.headers.get("conclave-remarks") ?? "");
       download(name, await response.blob());
-      say(`Saved ${name}${remarks && `; ${remarks}`}.`);
+      report(`Saved ${name}${remarks && `; ${remarks}`}.`);
     } catch (error) {
-      say(error.message);
+      report(error.message);
     }
   }
 
