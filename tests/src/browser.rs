@@ -177,6 +177,17 @@ impl Browser {
         self.command("POST", "/actions", Some(&actions));
     }
 
+    /// Sends one more stroke of an Enter that is held down.
+    pub fn repeat_enter(&self) {
+        let stroke = json!({ "type": "keyDown", "key": "Enter", "windowsVirtualKeyCode": 13, "text": "\r", "autoRepeat": true });
+        self.devtools("Input.dispatchKeyEvent", &stroke);
+    }
+
+    /// Loads the page again.
+    pub fn reload(&self) {
+        self.command("POST", "/refresh", Some(&json!({})));
+    }
+
     /// Processor time that the page has used since the first call, in seconds. The work of other programs does not
     /// count.
     #[must_use]

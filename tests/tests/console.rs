@@ -1,6 +1,7 @@
 //! The screens of the console in a browser. `make screenshots` keeps a picture of each state that is inspected here.
 
 mod applications;
+mod calls;
 mod ledger;
 
 use conclave_config::Algorithm;

@@ -9,7 +9,7 @@ use conclave_tests::page::Page;
 use conclave_tests::wait;
 use serde_json::json;
 
-use super::{ENTER, count};
+use super::{ENTER, ESCAPE, count};
 use crate::invoices;
 use crate::modules::deploy;
 use crate::view::open;
@@ -189,14 +189,14 @@ fn a_table_is_a_grid_whose_download_is_the_export() {
     );
     browser.open(&format!("{}#applications/invoices", page.url()));
     browser.click("button.rows");
-    browser.until_text(".tabled", "Rows 1 to 100.");
+    browser.until_text(".tabled", "Rows 1 to 100, after block");
     browser.until_text(".sheet", "acme/10\tacme\tglobex\t100\t");
     browser.inspect("rows");
     browser.click("button.following");
-    browser.until_text(".tabled", "Rows 101 to 130.");
+    browser.until_text(".tabled", "Rows 101 to 130, after block");
     browser.run(KEEP_DOWNLOAD);
     browser.click(".tabled .main");
-    browser.until_text(".tabled", "Saved invoices-inv-rows.csv");
+    browser.until_text(".tabled", "Saved invoices-inv-rows-block-");
     let exported = cluster
         .conclave(0, &["export", "invoices/inv/rows/", "--layout", "csv", "--out", "-"])
         .succeeds();
@@ -210,7 +210,7 @@ fn a_table_is_a_grid_whose_download_is_the_export() {
         ));
     };
     enter("filter", "acme/13", "input");
-    browser.until_text(".tabled", "Rows 1 to 2.");
+    browser.until_text(".tabled", "Rows 1 to 2, after block");
     browser.until_text(".sheet", "accepted");
     enter("at", "01/02/2026", "change");
     browser.until_text(".tabled", "write 2026-02-01 or 2026-01-02");
@@ -226,6 +226,75 @@ fn a_table_is_a_grid_whose_download_is_the_export() {
     assert_eq!(browser.complaints(), [""; 0]);
 }
 
+#[test]
+fn the_grid_and_its_download_are_of_the_block_that_the_page_names() {
+    let Some(browser) = Browser::start(1280, 720) else { return };
+    let cluster = crate::scripts::with_module("invoices", r#"{"banks":[]}"#);
+    let register = |numbers| {
+        let call = [
+            "call",
+            "invoices",
+            &invoices::drafts(numbers, 1 << 50),
+            "--timeout=60s",
+            "-w",
+            "json",
+        ];
+        let height =
+            cluster.conclave(0, &call).succeeds().json()["height"].as_u64().expect("a height");
+        cluster.wait_settled(height);
+        height
+    };
+    // Waits for these rows in the grid, and checks its download and the ledger at the named block.
+    let assert_rows = |range: &str, all: usize| {
+        let start = format!("Rows {range}, after block ");
+        browser.until_text(".tabled", &start);
+        let text = browser.text(".tabled");
+        let block = text.split_once(&start).and_then(|it| it.1.split('.').next()).expect("a block");
+        browser.click(".tabled .main");
+        browser.until_text(".tabled", &format!("Saved invoices-inv-rows-block-{block}.csv"));
+        assert_eq!(
+            browser.value("saved.text()").as_str().map(|it| it.lines().count()),
+            Some(1 + all)
+        );
+        let at = format!("--at=block:{block}");
+        let export = ["export", "invoices/inv/rows/", &at, "--layout=csv", "--out=-"];
+        assert_eq!(cluster.conclave(0, &export).succeeds().stdout.lines().count(), 1 + all);
+    };
+    let first = register(0..72);
+    register(72..111);
+    let page = Page::of(
+        &["view", "--listen", "127.0.0.1:0", "--timeout", "60s"],
+        Some(&cluster.client_home(0)),
+    );
+    browser.open(&format!("{}#applications/invoices/rows", page.url()));
+    browser.until_text(".tabled", "Rows 1 to 100");
+    browser.run(KEEP_DOWNLOAD);
+    register(111..120);
+    browser.click("button.following");
+    assert_rows("101 to 111", 111);
+
+    browser.click("[name=at]");
+    browser.press(&format!("block:{first}{ENTER}"));
+    assert_rows("1 to 72", 72);
+    browser.click("[name=at]");
+    browser.press(ESCAPE);
+    assert_rows("1 to 100", 120);
+
+    register(120..125);
+    browser.run("document.querySelector('.sheet table').id = 'old'");
+    browser.click(".refresh");
+    browser.until_text(".sheet table:not(#old)", "key");
+    assert_rows("1 to 100", 125);
+
+    // The click on the button is all that ends this typing.
+    browser.click("[name=at]");
+    browser.press(&format!("block:{first}"));
+    browser.click(".tabled .main");
+    browser.until_text(".tabled", &format!("Saved invoices-inv-rows-block-{first}.csv"));
+    browser.until_text(".tabled", "Rows 1 to 72");
+    browser.inspect("rows-saved");
+}
+
 /// Sends this input, and waits for these words in the result.
 pub(super) fn send(browser: &Browser, input: &str, result: &str) {
     browser.run(&format!("document.querySelector('textarea').value = {}", json!(input)));
@@ -234,9 +303,13 @@ pub(super) fn send(browser: &Browser, input: &str, result: &str) {
 }
 
 /// Takes the file that the result's button saves, and returns what `conclave receipt verify` prints for it.
-fn verified_receipt(browser: &Browser, cluster: &Cluster) -> String {
+pub(super) fn verified_receipt(browser: &Browser, cluster: &Cluster) -> String {
     browser.run(KEEP_DOWNLOAD);
+    browser.run("window.saved = null");
     browser.click(".outcome .receipt");
+    wait::until("the download", || {
+        browser.value("Boolean(saved)").as_bool().filter(|it| *it).ok_or_else(String::new)
+    });
     let (path, genesis) = (cluster.scratch("receipt.json"), cluster.genesis());
     std::fs::write(&path, browser.value("saved.text()").as_str().expect("text"))
         .expect("our own directory");

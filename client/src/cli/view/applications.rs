@@ -24,7 +24,10 @@ pub(super) fn routes() -> Router<Site> {
     Router::new()
         .route("/applications", post(applications))
         .route("/applications/forms", post(calling::forms))
-        .route("/applications/invoke", post(calling::invoke))
+        .route("/applications/query", post(calling::query))
+        .route("/applications/prepare", post(calling::prepare))
+        .route("/applications/send", post(calling::send))
+        .route("/applications/lookup", post(calling::look_up))
 }
 
 #[derive(Deserialize)]
@@ -50,6 +53,7 @@ async fn applications(State(site): State<Site>, Json(Named { name }): Json<Named
         None
     };
     Ok(Json(json!({
+        "client": client.key(),
         "events": events,
         "applications": Vec::from_iter(listed.values()),
         "chosen": listed.get(name),

@@ -12,8 +12,10 @@ macro_rules! embed {
 /// Every style sheet and module in `page/`, by its name.
 const FILES: &[(&str, &str)] = embed![
     "api.js",
+    "applications-calls.js",
     "applications-events.js",
     "applications-form.js",
+    "applications-outcomes.js",
     "applications-rows.js",
     "applications-secrets.js",
     "applications-versions.js",

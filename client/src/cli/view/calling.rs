@@ -4,17 +4,19 @@ use axum::Json;
 use axum::extract::State;
 use conclave_application::Input;
 use conclave_client_lib::ClientError;
-use conclave_client_lib::applications::{ApplicationError, Replied};
+use conclave_client_lib::applications::{ApplicationError, Replied, reason};
 use conclave_client_lib::client::Client;
 use conclave_client_lib::secret_fields::{Declaration, Wrap, has_field};
 use conclave_client_lib::text::printable;
 use conclave_config::program::terminal::for_terminal;
-use conclave_consensus::execution::applications::Kind;
+use conclave_consensus::common::outcome::Refusal;
+use conclave_consensus::execution::applications::{Failure, Kind};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
-use std::time::Instant;
+use std::time::{Instant, SystemTime};
 
+use super::calls::{Call, CallId, Finding};
 use super::site::{Reply, Site};
 use crate::cli::common::json_input::check_json;
 use crate::cli::common::sealed_values::with_inputs_opened;
@@ -24,25 +26,33 @@ pub(super) struct Named {
     name: String,
 }
 
-#[derive(Deserialize)]
+/// A call or a query, as the form has it.
+#[derive(Clone, Deserialize)]
 pub(super) struct Invocation {
-    name: String,
-    is_call: bool,
+    pub name: String,
     /// JSON as it was typed. It stays text both ways, because a browser rounds numbers of more than 53 bits.
-    input: String,
-    wrap: Option<Wrapping>,
+    pub input: String,
+    pub wrap: Option<Wrapping>,
+}
+
+/// A press of the button that sends a call.
+#[derive(Deserialize)]
+pub(super) struct Press {
+    asked: Invocation,
+    /// The calls whose outcome the page has not shown yet.
+    open: Vec<CallId>,
 }
 
 /// The secret fields that the form has marked, and the user's choices for them.
-#[derive(Deserialize)]
-struct Wrapping {
+#[derive(Clone, PartialEq, Deserialize)]
+pub(super) struct Wrapping {
     fields: Vec<String>,
     about: String,
     seal: Audience,
 }
 
 /// A seal with which this client's organization can wrap.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
 struct Audience {
     prefix: String,
     /// The other organizations that can read its envelopes.
@@ -89,45 +99,133 @@ async fn audiences(client: &Client, own: &str) -> Result<Vec<Audience>, ClientEr
     Ok(found.into_iter().map(|(_, audience)| audience).collect())
 }
 
-/// Runs a call or a query. A refusal is a result, and has a receipt like a reply.
-pub(super) async fn invoke(State(site): State<Site>, Json(asked): Json<Invocation>) -> Reply {
-    let (name, input) = (&asked.name, asked.input.trim());
-    check_json("input", input).map_err(|failure| failure.message)?;
-    let mut client =
-        Client::clone(&site.client).with_remedy(|_| "choose who may read it".to_owned());
-    if let Some(Wrapping { mut fields, about, seal }) = asked.wrap {
-        fields.retain(|it| has_field(input, it));
-        if !fields.is_empty() {
-            client = client.with_wrap(Wrap::new(fields, about, seal.readers).under(seal.prefix));
-        }
-    }
-    let (kind, result) = if asked.is_call {
-        (Kind::Call, client.call_json(name, input).await)
-    } else {
-        (Kind::Query, client.query_json(name, input).await)
-    };
-    Ok(Json(match result {
-        Ok(replied) => {
-            let reply = with_inputs_opened(&client, replied.reply.clone().into()).await;
-            result_json(&replied, false, &String::from_utf8_lossy(&reply))
-        }
-        Err(ApplicationError::Refused(refused)) => {
-            result_json(&refused, true, &client.words_of(&refused, kind, name, input).await)
-        }
-        Err(error) if error.is_unknown() => {
-            json!({ "error": error.to_string(), "is_unknown": true })
-        }
-        Err(error) => return Err(error.into()),
-    }))
+/// Runs a query. A refusal is a result.
+pub(super) async fn query(State(site): State<Site>, Json(asked): Json<Invocation>) -> Reply {
+    let (client, input) = (asked.client(&site), asked.checked_input()?);
+    let result = client.query_json(&asked.name, input).await;
+    Ok(Json(result_json(&client, Kind::Query, Some(&asked), result).await?))
 }
 
-fn result_json<T>(result: &Replied<T>, is_refused: bool, text: &str) -> Value {
+/// Replies with the idempotency key of a call. Nothing is sent yet, so that the browser can first store the key.
+pub(super) async fn prepare(
+    State(site): State<Site>,
+    Json(Press { asked, open }): Json<Press>,
+) -> Reply {
+    asked.checked_input()?;
+    Ok(Json(json!({ "key": site.calls.lock().key_for(asked, &open, SystemTime::now())? })))
+}
+
+/// Makes one attempt at a prepared call, and replies with the call's state.
+pub(super) async fn send(State(site): State<Site>, Json(id): Json<CallId>) -> Reply {
+    // A reload drops this request, and the attempt has to outlast that.
+    let attempt = tokio::spawn(async move {
+        let asked = site.calls.lock().begin(&id, SystemTime::now());
+        if let Some(asked) = asked {
+            let client = asked.client(&site);
+            let result = client.call_json_once(&asked.name, &id.key, asked.input.trim()).await;
+            let finding = finding(&client, Some(&asked), result).await;
+            site.calls.lock().end(&id, finding);
+        }
+        site.calls.lock().state(&id, None, SystemTime::now())
+    });
+    Ok(Json(attempt.await?))
+}
+
+/// Replies with the state of a call, and sends nothing.
+pub(super) async fn look_up(State(site): State<Site>, Json(id): Json<CallId>) -> Reply {
+    let mut found = None;
+    if site.calls.lock().get(&id).is_none_or(Call::needs_lookup)
+        && let Some(result) = site.client.look_up_call(&id.name, &id.key).await.transpose()
+    {
+        let asked = site.calls.lock().get(&id).map(|it| it.asked.clone());
+        found = Some(finding(&site.client, asked.as_ref(), result).await);
+    }
+    Ok(Json(site.calls.lock().state(&id, found, SystemTime::now())))
+}
+
+impl Invocation {
+    fn checked_input(&self) -> Result<&str, String> {
+        let input = self.input.trim();
+        check_json("input", input).map(|_| input).map_err(|failure| failure.message)
+    }
+
+    /// The client that wraps its secret fields.
+    fn client(&self, site: &Site) -> Client {
+        let client =
+            Client::clone(&site.client).with_remedy(|_| "choose who may read it".to_owned());
+        let Some(Wrapping { mut fields, about, seal }) = self.wrap.clone() else { return client };
+        fields.retain(|it| has_field(self.input.trim(), it));
+        if fields.is_empty() {
+            return client;
+        }
+        client.with_wrap(Wrap::new(fields, about, seal.readers).under(seal.prefix))
+    }
+}
+
+/// What the result of an attempt or of a lookup says about a call.
+async fn finding(
+    client: &Client,
+    asked: Option<&Invocation>,
+    result: Result<Replied<String>, ApplicationError>,
+) -> Finding {
+    let failure = match &result {
+        Ok(_) => None,
+        Err(error) if may_have_run(error) => return Finding::Unknown(error.to_string()),
+        // The ledger remembers a key only if the application has run.
+        Err(ApplicationError::Refused(it))
+            if it.reply.is_of_application() && it.position().is_some() =>
+        {
+            None
+        }
+        Err(error) => Some(error.to_string()),
+    };
+    let outcome = result_json(client, Kind::Call, asked, result).await;
+    let outcome = outcome.unwrap_or_else(|error| json!({ "failure": error.to_string() }));
+    match failure {
+        Some(reason) => Finding::Failed { outcome, reason },
+        None => Finding::Final(outcome),
+    }
+}
+
+fn may_have_run(error: &ApplicationError) -> bool {
+    if let ApplicationError::Refused(refused) = error {
+        return matches!(refused.reply, Failure::Repeated(_) | Failure::KeyReused(_));
+    }
+    // A client that is revoked while its call is in flight gets this refusal, although an earlier copy may have run.
+    error.is_unknown()
+        || matches!(error, ApplicationError::Client(ClientError::Refused(Refusal::NotRegistered)))
+}
+
+/// A reply or a refusal for the page. With the input, a refusal can name the malformed field.
+async fn result_json(
+    client: &Client,
+    kind: Kind,
+    asked: Option<&Invocation>,
+    result: Result<Replied<String>, ApplicationError>,
+) -> Result<Value, ApplicationError> {
+    match result {
+        Ok(replied) => {
+            let reply = with_inputs_opened(client, replied.reply.clone().into()).await;
+            Ok(replied_json(&replied, false, &String::from_utf8_lossy(&reply)))
+        }
+        Err(ApplicationError::Refused(refused)) => {
+            let words = match asked {
+                Some(it) => client.words_of(&refused, kind, &it.name, it.input.trim()).await,
+                None => reason(&refused.reply),
+            };
+            Ok(replied_json(&refused, true, &words))
+        }
+        Err(error) => Err(error),
+    }
+}
+
+fn replied_json<T>(result: &Replied<T>, is_refused: bool, text: &str) -> Value {
     json!({
         "is_refused": is_refused,
         "is_withheld": result.withheld().is_some(),
         "text": if is_refused { printable(text) } else { for_terminal(text.as_bytes()) },
         "height": result.height.0,
-        "is_ordered": result.position().is_some(),
+        "position": result.position(),
         "receipt": result.receipt().and_then(|receipt| String::from_utf8(receipt).ok()),
     })
 }

@@ -15,6 +15,7 @@
 //! | `ledger*`       | keys, their changes and histories, blocks and receipts          |
 //! | `difference`    | what changed between two versions of a value                    |
 //! | `applications`  | deployments with their votes, and calls and queries             |
+//! | `calls`         | keeps one idempotency key for an input until it has an outcome  |
 //! | `tables`        | the rows of an application as a grid and as a file              |
 //! | `members`       | organizations, clients and proposals, and an owner's vote       |
 //! | `demonstration` | the story and the buttons of `conclave demo --view`             |
@@ -24,6 +25,7 @@
 mod applications;
 mod assets;
 mod calling;
+mod calls;
 mod chain;
 pub(in crate::cli) mod demonstration;
 mod difference;

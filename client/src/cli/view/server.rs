@@ -113,6 +113,7 @@ impl Page {
     ) -> Result<(), Failure> {
         let site = Site {
             client: Arc::new(client),
+            calls: Arc::default(),
             feed: Arc::default(),
             signers: Arc::default(),
             owner: self.owner.map(Arc::new),

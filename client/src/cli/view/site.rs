@@ -3,10 +3,12 @@
 use axum::Json;
 use axum::response::{IntoResponse, Response};
 use conclave_client_lib::client::Client;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::fmt::Display;
 use std::sync::Arc;
 
+use super::calls::Calls;
 use super::demonstration::Demonstration;
 use super::feed::Feed;
 use super::members::Owner;
@@ -16,6 +18,7 @@ use super::signers::ShownSigners;
 #[derive(Clone)]
 pub(super) struct Site {
     pub client: Arc<Client>,
+    pub calls: Arc<Mutex<Calls>>,
     pub feed: Arc<Feed>,
     pub signers: Arc<ShownSigners>,
     /// `None` without `--owner`.

@@ -1,18 +1,20 @@
 // The card that sends a call or a query to an application, and shows the reply or the refusal with its receipt.
 
 import { call } from "./api.js";
+import { callsOf } from "./applications-calls.js";
+import { described, failed, subject, unknown, waiting } from "./applications-outcomes.js";
 import { secretsPart } from "./applications-secrets.js";
-import { download, fill, foreign, h, icon } from "./dom.js";
-import { card, mark } from "./frame.js";
-import { blockAddress, newestOnly } from "./ledger-parts.js";
-import { capital, cut, indented, number } from "./words.js";
+import { fill, foreign, h, redraw } from "./dom.js";
+import { card } from "./frame.js";
+import { newestOnly } from "./ledger-parts.js";
+import { cut } from "./words.js";
 
 const NO_FORMS = { calls: { samples: [], secrets: [] }, queries: { samples: [], secrets: [] }, signer: undefined, seals: [] };
 
-/** The card. `show` takes an entry of the list of applications, and whether the cluster's replicas sign. */
+/** The card. `show` takes an entry of the list of applications, whether the cluster's replicas sign, and the client's key. */
 export function formCard() {
   let [name, version, state, isCall, proves] = [undefined, undefined, undefined, true, false];
-  let forms = NO_FORMS;
+  let [forms, calls] = [NO_FORMS, null];
   const secrets = secretsPart();
   /** The text of the kind that is not chosen. */
   let draft = "";
@@ -23,21 +25,24 @@ export function formCard() {
   const [samples, note] = [h(".row.samples"), h("span.soft.small")];
   // A call can be over before the second half of a double click.
   const send = h("button.main.end", { id: "send", onclick: event => { if (event.detail > 1) event.preventDefault(); } });
-  const result = h(".outcome", { role: "status" });
+  const result = h(".outcome", { role: "status", tabindex: -1 });
+  /** Each call has a section by its key, and all other news goes into `latest`. */
+  const [sections, latest] = [new Map(), h("section")];
   const form = h("form", { onsubmit }, h(".switch", kinds), samples, input, secrets.element, h(".row", note, send), result);
   const absent = h("p.empty", "No version is in force, so there is nothing to call.");
   const { element, head } = card("invoke", form, absent);
   const newestForms = newestOnly();
   head("Use it");
 
-  function show(chosen, hasReceipts) {
+  function show(chosen, hasReceipts, client) {
     proves = hasReceipts;
+    calls ??= callsOf(client, onState);
     const isDeployed = chosen?.version != null;
     [form.hidden, absent.hidden] = [!isDeployed, isDeployed];
     if (!isDeployed || (chosen.application === name && chosen.version === version && chosen.state === state)) return;
     if (chosen.application !== name) {
       [input.value, draft] = ["", ""];
-      say("", h("p.empty", proves ? "The reply or the refusal appears here, with its receipt." : "The reply or the refusal appears here."));
+      say("", h("p.empty.hint", proves ? "The reply or the refusal appears here, with its receipt." : "The reply or the refusal appears here."));
     }
     [name, version, state] = [chosen.application, chosen.version, chosen.state];
     offer(NO_FORMS);
@@ -75,37 +80,65 @@ export function formCard() {
 
   async function onsubmit(event) {
     event.preventDefault();
-    // A second press would make a second payment.
     if (send.ariaDisabled === "true") return;
-    const asked = { name, is_call: isCall, input: input.value, wrap: secrets.chosen() };
+    const [asked, wasCall] = [{ name, input: input.value, wrap: secrets.chosen() }, isCall];
     send.ariaDisabled = "true";
-    say("", h("p.empty.running", "Waiting for the replicas…"));
+    // Some remote desktops send a held key as separate presses, which must not find the button again.
+    if (form.contains(document.activeElement) && document.activeElement !== input) result.focus({ preventScroll: true });
+    say("", waiting());
     try {
-      const replied = await call("applications/invoke", asked);
-      say(replied.is_refused ? "fails" : "genuine", described(asked, replied, proves));
+      if (wasCall) {
+        await calls.submit(asked, key => (sections.has(key) ? latest.replaceWith(sections.get(key).element) : latest.remove()));
+      } else {
+        const replied = await call("applications/query", asked);
+        say(lookOf(replied), described(asked.name, false, replied, proves));
+      }
     } catch (error) {
-      const isOpen = asked.is_call && error.isUnknown;
-      say("fails", h("strong", isOpen ? "The call may have taken effect. Check before you send it again." : "There is no result."), h("p", foreign(error.message)));
+      say("fails", failed(wasCall ? "Nothing was sent this time." : "There is no result.", error.message));
     }
     send.ariaDisabled = "false";
   }
 
+  /** Shows the news of a call, and returns whether the user can see it. */
+  function onState(id, state) {
+    if (!sections.has(id.key)) {
+      sections.set(id.key, { element: h("section"), spellings: new Set(), isLate: send.ariaDisabled !== "true" });
+      result.prepend(sections.get(id.key).element);
+      latest.querySelector(".hint")?.parentElement.remove();
+    }
+    const section = sections.get(id.key);
+    const isSeen = !document.hidden && section.element.checkVisibility();
+    if (section.outcome && !state.outcome) return isSeen;
+    section.isLate ||= !state.outcome && !state.is_running;
+    section.spellings.add(state.input);
+    // The user may be about to send it again, and that would now be a second call.
+    const tookEffect = state.outcome && !section.outcome && lookOf(state.outcome) === "genuine";
+    if (tookEffect && section.isLate && section.spellings.has(input.value)) secrets.follow(input.value = "");
+    Object.assign(section, { outcome: state.outcome, isDone: Boolean(state.outcome) && isSeen });
+    section.element.dataset.look = state.outcome ? lookOf(state.outcome) : state.is_running ? "" : "fails";
+    const forget = () => {
+      calls.close(id);
+      section.isDone = true;
+      say("", h("p.empty", "The call is forgotten. It may still have taken effect."));
+    };
+    redraw(section.element, state, () => [
+      state.outcome ? described(id.name, true, state.outcome, proves) : state.is_running ? waiting() : unknown(id, state, () => calls.send(id, state.input), forget),
+      section.isLate && subject(id, state.input),
+    ]);
+    return isSeen;
+  }
+
+  /** Replaces all that the user has seen the end of. */
   function say(look, ...content) {
-    result.dataset.look = look;
-    fill(result, content);
+    for (const [key, section] of sections) {
+      if (section.isDone && sections.delete(key)) section.element.remove();
+    }
+    latest.dataset.look = look;
+    result.prepend(fill(latest, content));
+    result.scrollTop = 0;
   }
 
   return { element, show };
 }
 
-function described({ name, is_call }, { is_refused, is_withheld, text, height, is_ordered, receipt }, proves) {
-  if (is_withheld) return [h("strong", "Withheld, to keep a secret."), h("p.scroll", { tabindex: 0 }, foreign(`${capital(text)}.`))];
-  const headline = is_refused ? (is_ordered ? "Refused; the ledger keeps the input." : "Refused, and nothing changed.") : is_call ? "The call took effect." : "The query has a reply.";
-  const save = () => download(`${name}-receipt-${height}.json`, receipt);
-  return [
-    h(".row", h("strong", headline), h("span.end", mark(receipt ? "proven" : proves ? "agreed" : "reported"))),
-    h(is_refused ? "p.scroll" : "code.scroll", { tabindex: 0 }, foreign(is_refused ? `${capital(text)}.` : indented(text))),
-    h(".row", h("span.soft", foreign(name), is_ordered ? ", in " : ", as of ", h("a", { href: blockAddress(height) }, `block ${number(height)}`)),
-      receipt ? h("button.end.receipt", { type: "button", onclick: save }, icon("down"), "Get the receipt") : h("span.soft.end", "There is no receipt.")),
-  ];
-}
+const lookOf = outcome => (outcome.is_refused || outcome.failure ? "fails" : "genuine");

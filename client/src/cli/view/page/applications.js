@@ -69,7 +69,7 @@ function create() {
     stream.element.hidden = !read.events;
     stream.head("Events", "", certainty);
     redraw(events, read.events, () => read.events && eventItems(read.events));
-    form.show(chosen, picture.proves);
+    form.show(chosen, picture.proves, read.client);
   }
 
   return { element: h(".screen.applications", head.element, cards, table.element, guide, foot.element), show };

@@ -71,6 +71,12 @@ function switchTheme() {
   dataset.theme = isDark ? "light" : "dark";
 }
 
+/** A held Enter would press a button or submit a form again and again, and each time could be a write. */
+function ignoreHeldEnter(event) {
+  if (event.key === "Enter" && event.repeat && event.target.localName !== "textarea") event.preventDefault();
+}
+
+addEventListener("keydown", ignoreHeldEnter);
 byId("theme").addEventListener("click", switchTheme);
 addEventListener("hashchange", show);
 listen("events", {
