@@ -17,12 +17,6 @@ pub use crate::stored_members::StoredMembers;
 pub use crate::version::version_3_height;
 pub use conclave_consensus::clients::client::client_core::Signing;
 
-/// Whether a client sends values only for the readers that it has named.
-#[must_use]
-pub fn names_readers(client: &crate::client::Client) -> bool {
-    client.sealed_for().is_some()
-}
-
 /// A random value for the benchmark. The generator is generic, and would take a third of the benchmark's time if it were
 /// compiled in the command line, which the everyday build does not optimize.
 #[must_use]

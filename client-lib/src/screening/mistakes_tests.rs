@@ -280,7 +280,15 @@ impl Parser for Replicas {
 fn samples() -> Samples {
     let (Forms { calls, queries, .. }, shapes, names) =
         (Forms::of::<Auction>(), BTreeSet::new(), BTreeSet::new());
-    Samples::new(SamplesFile { cluster: Digest::ZERO, version: 1, calls, queries, shapes, names })
+    Samples::new(SamplesFile {
+        cluster: Digest::ZERO,
+        version: 1,
+        digest: None,
+        calls,
+        queries,
+        shapes,
+        names,
+    })
 }
 
 /// Screens an input as a client does. Returns the copies that the replicas see, and why the input itself is withheld.

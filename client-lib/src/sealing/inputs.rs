@@ -24,7 +24,7 @@ impl Client {
     /// Encrypts JSON for the recipients of a sealed prefix, as a part of a call. The envelope commits this client's organization
     /// to the value, for the subject `about`. This function returns a different envelope each time, so reuse the first envelope
     /// when you retry an application call, or let [`Self::with_wrap`] make them. Its `prefix` is that of the seal, which may be
-    /// wider than the given one.
+    /// wider than the given one only if the client has [named its readers](Self::with_sealed_for).
     ///
     /// # Errors
     /// If the text is not JSON or the prefix is not sealed, and as [`Self::put`] under that prefix.
@@ -45,7 +45,16 @@ impl Client {
             let json = serde_json::json!(wrapped).to_string();
             keyring.check_outgoing(Outgoing::Input(&json), readers.as_ref()).map(|()| wrapped)
         };
-        self.encrypting(&[prefix.as_bytes()], called, wrap).await
+        let wrapped = self.encrypting(&[prefix.as_bytes()], called, wrap).await?;
+        // A mistyped prefix may lie under a wider seal.
+        if wrapped.prefix != prefix && readers.is_none() {
+            return Err(ClientError::Invalid(format!(
+                "{prefix:?} is not a sealed prefix of its own, so all recipients of {:?} could read this envelope; give that prefix, or \
+                 name the readers with --sealed-for",
+                wrapped.prefix
+            )));
+        }
+        Ok(wrapped)
     }
 
     /// The organization whose envelopes this client makes.

@@ -92,11 +92,17 @@ impl<'c> Listed<'c> {
     pub(super) async fn find(&self, application: &str) -> Result<Found, ClientError> {
         let Some(version) = self.version_of(application) else { return Ok(Found::Unknown) };
         let memory = self.client.sample_memory();
+        let digest = self.client.announced_seals(|it| {
+            let announced =
+                it.in_force().filter(|it| it.versions.get(application) == Some(&version));
+            announced?.digests.get(application).copied()
+        });
         // A stale read may lag behind what the home has seen. After any other read, only a restore explains that.
-        let is_current = |known: u32| {
-            known == version || (known > version && self.consistency == Consistency::Stale)
+        let is_current = |known: &SamplesFile| {
+            (known.version == version && (digest.is_none() || known.digest == digest))
+                || (known.version > version && self.consistency == Consistency::Stale)
         };
-        let known = memory.get(application).filter(|it| is_current(it.file.version));
+        let known = memory.get(application).filter(|it| is_current(&it.file));
         if self.deployments.0[application].suspended {
             return Ok(Found::Suspended(known));
         }
@@ -115,7 +121,7 @@ impl<'c> Listed<'c> {
         let (Forms { calls, queries, .. }, cluster) =
             (forms.unwrap_or_default(), self.client.cluster());
         let (shapes, names) = (BTreeSet::new(), BTreeSet::new());
-        let file = SamplesFile { cluster, version, calls, queries, shapes, names };
+        let file = SamplesFile { cluster, version, digest, calls, queries, shapes, names };
         Ok(Found::Running(memory.remember(application, file)))
     }
 

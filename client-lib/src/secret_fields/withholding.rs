@@ -85,10 +85,11 @@ impl Client {
             self.expect_write();
         }
         let announced = self.announced_in_force(called).await;
-        let version = announced.and_then(|it| it.versions.get(application).copied());
+        let version = announced.as_ref().and_then(|it| it.versions.get(application).copied());
+        let digest = announced.and_then(|it| it.digests.get(application).copied());
         let samples = self.sample_memory().get(application);
         if samples.is_some_and(|it| {
-            Some(it.file.version) == version
+            (Some(it.file.version), it.file.digest) == (version, digest)
                 && (!lacks_envelope || self.trusts_samples(&it))
                 && it.cover(input, json)
         }) {

@@ -18,6 +18,8 @@ pub struct SamplesFile {
     pub cluster: Digest,
     /// The version that was in force when the read began. The samples are its own, or those of a later one.
     pub version: u32,
+    /// That version's digest, if the replicas announced one.
+    pub digest: Option<Digest>,
     /// The samples of calls.
     pub calls: Vec<String>,
     /// The samples of queries.

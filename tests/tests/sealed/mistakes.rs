@@ -139,8 +139,8 @@ fn no_client_sends_a_plain_value_in_a_field_that_an_upgrade_has_made_secret() {
     runtime.block_on(client.call_json("auction", &bid(None))).expect("a public bid");
 
     for (index, field) in FIELDS.into_iter().enumerate() {
-        vote("upgrade", index + 2, "").exits(4).says(&[field, "--change-secret-fields"]);
-        vote("upgrade", index + 2, "--change-secret-fields").succeeds();
+        vote("upgrade", index + 2, "").exits(4).says(&[field, "--accept-field-changes"]);
+        vote("upgrade", index + 2, "--accept-field-changes").succeeds();
         // The caller wraps the fields that were secret before, and forgets the new one.
         let wraps = String::from_iter(FIELDS[..index].iter().map(|it| format!(" --wrap {it}")));
         let options = if index == 0 {

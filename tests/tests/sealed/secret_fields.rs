@@ -129,8 +129,8 @@ fn no_path_sends_a_plain_or_mistyped_secret() {
         format!("owner 0 propose upgrade invoices 2 --module '{}' --force", bank.display());
     sh(&upgrade)
         .exits(4)
-        .says(&["no longer declares [\"bid.rate\"] secret", "--change-secret-fields"]);
-    sh(&format!("{upgrade} --change-secret-fields")).succeeds();
+        .says(&["no longer declares [\"bid.rate\"] secret", "--accept-field-changes"]);
+    sh(&format!("{upgrade} --accept-field-changes")).succeeds();
 
     // A suspended application shows no samples. One of these homes remembers them, and the other does not.
     sh("pass suspend invoices; rm net/client1/samples-invoices.json").succeeds();
@@ -241,7 +241,11 @@ fn a_home_relies_on_its_samples_only_while_their_version_is_in_force() {
     };
     remember(1);
     assert!(is_sent());
-    // The second of these is what a home has after the cluster was restored from backups.
+    // After a restore from backups, a home may have the samples of other code with the same number, or of a later version.
+    let mut other = stored();
+    other["digest"] = "0".repeat(64).into();
+    fs::write(&file, other.to_string()).expect("our own file");
+    assert!(!is_sent());
     for version in [0, 2] {
         remember(version);
         assert!(!is_sent());

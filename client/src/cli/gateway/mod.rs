@@ -97,7 +97,8 @@ impl Gateway {
         self.users.admit(&server, &mut options)?;
         options.namespace = self.namespace.unwrap_or_default().into_bytes();
         // With `--sealed-for`, a value that misses its seal is withheld.
-        let may_miss_seals = self.accept_namespace || !self.visibility.sealed_for.readers.is_empty();
+        let may_miss_seals =
+            self.accept_namespace || !self.visibility.sealed_for.readers.is_empty();
         let namespace = Namespace::new(options.namespace.clone(), may_miss_seals);
         let backend = Backend::new(connect()?, connect()?, namespace);
         let (url, mut advertised) = (server.url(), self.advertise_client_url.into_iter());

@@ -1,13 +1,11 @@
-//! The effects that a vote has on seals, secret fields, events and other proposals, which its own words do not show.
+//! The effects that a vote has on seals, events and other proposals, which its own words do not show.
 
 use conclave_client_lib::client::Client;
-use conclave_client_lib::secret_fields::Declaration;
 use conclave_config::ExitCode;
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::applications::{Advice, Failure as Reason, Inquiry};
 use conclave_consensus::execution::governance::extended::{self, ListedMotion};
 use conclave_consensus::execution::governance::{Deploy, EventPrefixes, Motion, Overview};
-use conclave_module::Module;
 use std::collections::BTreeMap;
 
 use super::{ask, report};
@@ -66,24 +64,6 @@ pub(super) fn of_configuration(overview: &Overview, motion: &ListedMotion) -> Ve
             )
         })
         .collect()
-}
-
-/// Warns if clients would not protect a secret field. A caller who then forgets to wrap it publishes its value.
-pub(super) async fn of_module(
-    client: &Client,
-    deploy: &Deploy,
-    module: &Module,
-) -> Result<Option<String>, Failure> {
-    let forms = module.forms().unwrap_or_default();
-    let next = Declaration::of(&forms);
-    if next.has_secrets() && !Advice::Forms(forms).is_shown() {
-        return Ok(Some("this version's samples have more than 64 KiB, so clients will not learn its secret fields".to_owned()));
-    }
-    let now = client.declaration(&deploy.application).await?;
-    let dropped = Vec::from_iter(now.dropped_by(&next));
-    Ok((!dropped.is_empty()).then(|| {
-        format!("this version no longer declares {dropped:?} secret, so clients would send plain values there")
-    }))
 }
 
 /// Lists the seals that name an organization, each with the owner who has to act before anybody can write there again.

@@ -23,6 +23,7 @@ pub(super) mod configuring;
 mod consequences;
 mod decision;
 mod deploying;
+mod field_changes;
 #[cfg(test)]
 pub(super) mod fixture;
 pub(crate) mod members;

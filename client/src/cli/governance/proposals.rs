@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use super::any_proposal::AnyProposal;
 use super::decision::{Decision, Request, decide};
 use super::taken_over::RowReader;
+use super::vote::Accepted;
 use super::{ask, configuring, consequences, module_file, recover, report, vote};
 use crate::cli::common::receipt_file::ReceiptTo;
 use crate::cli::common::{Common, closing};
@@ -44,6 +45,9 @@ pub(in crate::cli) struct Approve {
     /// Votes even while another voter is unfit, for an owner that its replica has not confirmed, for a second recovery of the same keys, or for an address, prefix, limit, deployment or setup that looks wrong
     #[arg(long)]
     force: bool,
+    /// Votes even for an upgrade that changes which fields are secret, or erases a stored field
+    #[arg(long)]
+    accept_field_changes: bool,
     /// For a recovery, your own copy of the keys, which has to be the proposed one
     #[arg(long, value_name = "FILE")]
     state: Option<PathBuf>,
@@ -168,7 +172,8 @@ impl Approve {
             };
             recover::compare(client, overview, &proposal.motion, self.state.as_deref()).await?;
             module_file::compare(&proposal.motion, self.module.clone()).await?;
-            let vote = vote::approval(client, overview, proposal, self.force).await?;
+            let accepted = Accepted { force: self.force, field_changes: self.accept_field_changes };
+            let vote = vote::approval(client, overview, proposal, accepted).await?;
             self.rows.show(vote.taken_over.as_ref(), common).await?;
             Ok(Decision::of_vote(vote, proposal.motion.to_string(), client.genesis()))
         })

@@ -13,6 +13,7 @@ use std::path::PathBuf;
 use super::decision::{Decision, Request, Step, decide, decide_if_needed};
 use super::deploying;
 use super::taken_over::RowReader;
+use super::vote::Accepted;
 use super::{ask, configuring, recover, repeated, vote};
 use crate::cli::common::json_input::read_json;
 use crate::cli::common::receipt_file::ReceiptTo;
@@ -177,6 +178,9 @@ struct DeployVersion {
     /// Proposes even a deployment that would fail on the present rows
     #[arg(long)]
     force: bool,
+    /// Proposes even an upgrade that changes which fields are secret, or erases a stored field
+    #[arg(long)]
+    accept_field_changes: bool,
     /// The input of the application's `deploy`; - reads it from standard input
     #[arg(long, default_value = "null", allow_negative_numbers = true, value_name = "JSON")]
     setup: String,
@@ -252,7 +256,7 @@ impl Propose {
         let mut motion = subject.motion(common).await?;
         // The rehearsal already shows the setup to the replicas.
         motion.deployment().map_or(Ok(()), |(deploy, _)| check_unopened(&deploy.setup))?;
-        let (mut rows, mut keeps_prefix) = (RowReader::default(), false);
+        let (mut rows, mut keeps_prefix, mut field_changes) = (RowReader::default(), false, false);
         let (receipt, evidence, force) = match subject {
             Subject::AddReplica(AddReplica { receipt, evidence, risks, .. })
             | Subject::RemoveReplica(RemoveReplica { receipt, evidence, risks, .. }) => {
@@ -272,6 +276,7 @@ impl Propose {
             | Subject::Resume(Suspension { receipt, .. }) => (receipt, None, false),
             Subject::Deploy(deploy) => {
                 (rows, keeps_prefix) = (deploy.rows, deploy.prefix.is_none());
+                field_changes = deploy.accept_field_changes;
                 (deploy.receipt, deploy.module, deploy.force)
             }
         };
@@ -294,7 +299,13 @@ impl Propose {
                 (motion, _) => deploying::with_digest(client, overview, motion).await?,
             };
             let subject = motion.to_string();
-            let vote = vote::proposal(client, overview, (motion, evidence), force).await?;
+            let vote = vote::proposal(
+                client,
+                overview,
+                (motion, evidence),
+                Accepted { force, field_changes },
+            )
+            .await?;
             rows.show(vote.taken_over.as_ref(), common).await?;
             Ok(Decision::of_vote(vote, subject, client.genesis()))
         })
@@ -312,13 +323,14 @@ async fn propose_or_approve(
     decide_if_needed(common, receipt, async |client, overview| {
         let subject = motion.to_string();
         let open = overview.governance.proposals.iter().find(|it| it.motion == motion);
+        let accepted = Accepted { force, ..Accepted::default() };
         let vote = match open {
             _ if repeated::is_in_force(overview, &motion) => return Ok(Step::AlreadyDone(subject)),
             Some(open) if open.approvals.contains(&client.key()) => {
                 return Ok(Step::AlreadyDone(format!("vote to {subject}")));
             }
-            Some(open) => vote::approval(client, overview, open, force).await?,
-            None => vote::proposal(client, overview, (motion, None), force).await?,
+            Some(open) => vote::approval(client, overview, open, accepted).await?,
+            None => vote::proposal(client, overview, (motion, None), accepted).await?,
         };
         Ok(Step::Send(Box::new(Decision::of_vote(vote, subject, client.genesis()))))
     })

@@ -18,9 +18,9 @@ use std::ops::ControlFlow;
 use std::time::UNIX_EPOCH;
 use tokio::runtime::Handle;
 
-use super::ask;
-use super::table_trial::{Row, TableTrial};
+use super::table_trial::{Findings, Row, TableTrial};
 use super::written::Written;
+use super::{ask, field_changes};
 use crate::cli::common::run_blocking;
 use crate::cli::output::Failure;
 
@@ -44,9 +44,10 @@ pub(super) async fn rehearse(
     overview: &Overview,
     deploy: &Deploy,
     module: Option<Module>,
+    may_erase_fields: bool,
 ) -> Result<Vec<String>, Failure> {
     let (advice, warnings) = match module {
-        Some(module) => run(client, overview, deploy.clone(), module).await?,
+        Some(module) => run(client, overview, deploy.clone(), module, may_erase_fields).await?,
         None => (client.advice(&Inquiry::Rehearse(deploy.clone())).await, Vec::new()),
     };
     let Advice::Rehearsed(result) = advice else {
@@ -66,6 +67,7 @@ async fn run(
     overview: &Overview,
     deploy: Deploy,
     module: Module,
+    may_erase_fields: bool,
 ) -> Result<(Advice, Vec<String>), Failure> {
     let listed = ask::send(client, &Operation::ListApplications).await?;
     let Reply::Applications(mut deployments) = listed.reply else { return Err(ask::unexpected()) };
@@ -108,12 +110,15 @@ async fn run(
             let input = serde_json::json!([deploy.setup, batch]).to_string();
             module.try_tables(&rows, environment, previous, &input)
         };
-        let warnings = TableTrial { rows: &written, module: &try_tables }.run().map_err(|why| {
+        let Findings { erased, warnings } = TableTrial { rows: &written, module: &try_tables }.run().map_err(|why| {
             let why = printable(&why);
             let advice = if why.contains("missing field") { "give a new field #[serde(default)], or " } else { "" };
             Failure::new(ExitCode::Refused, format!("no vote was cast, since the module would fail on the stored rows: {why} ({advice}add --force if later calls migrate them)"))
         })?;
-        let warnings = warnings.iter().map(|it| printable(it)).chain(check(&module, &written, environment));
+        if let Some(erased) = erased.as_ref().filter(|_| !may_erase_fields) {
+            return Err(field_changes::refusal(&printable(erased)));
+        }
+        let warnings = erased.iter().chain(&warnings).map(|it| printable(it)).chain(check(&module, &written, environment));
         Ok((Advice::Rehearsed(result), warnings.collect()))
     })
     .await

@@ -6,7 +6,7 @@ use conclave_application::host::Rows;
 use conclave_consensus::execution::kv::prefix_end;
 use serde::Deserialize;
 use serde_json::Value;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 /// A module frees little memory within a run, so each run gets about this many bytes of rows.
@@ -34,6 +34,14 @@ pub(super) struct TableTrial<'a> {
     pub(super) module: Run<'a>,
 }
 
+/// The result for a module that fits the rows.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Findings {
+    /// Words on a stored field that the module would erase, if there is one.
+    pub(super) erased: Option<String>,
+    pub(super) warnings: Vec<String>,
+}
+
 enum Stop {
     /// Calls would fail, or pages would be wrong.
     Fault(String),
@@ -48,27 +56,28 @@ struct Indexes {
 }
 
 impl TableTrial<'_> {
-    /// Returns warnings, or the reason why the module does not fit the rows. A module that knows no such trial passes.
-    pub(super) fn run(&self) -> Result<Vec<String>, String> {
-        let Ok((tables, _)) = self.rewrite(&[]) else { return Ok(Vec::new()) };
-        let mut warnings = Vec::new();
-        let tried = tables.iter().try_for_each(|it| self.try_table(it, &mut warnings));
-        match tried.and_then(|()| self.find_abandoned(&tables, &mut warnings)) {
+    /// Fails with the reason why the module does not fit the rows. A module that knows no such trial passes.
+    pub(super) fn run(&self) -> Result<Findings, String> {
+        let mut found = Findings::default();
+        let Ok((tables, _)) = self.rewrite(&[]) else { return Ok(found) };
+        let tried = tables.iter().try_for_each(|it| self.try_table(it, &mut found));
+        match tried.and_then(|()| self.find_abandoned(&tables, &mut found.warnings)) {
             Ok(()) => {}
             Err(Stop::Fault(why)) => return Err(why),
-            Err(Stop::Incomplete) => warnings.push(
+            Err(Stop::Incomplete) => found.warnings.push(
                 "the module could not read all rows of its tables before the vote".to_owned(),
             ),
         }
-        Ok(warnings)
+        Ok(found)
     }
 
-    fn try_table(&self, table: &str, warnings: &mut Vec<String>) -> Result<(), Stop> {
+    fn try_table(&self, table: &str, found: &mut Findings) -> Result<(), Stop> {
+        let Findings { erased, warnings } = found;
         let indexes =
             self.get(&format!("{table}/indexes"))?.and_then(|it| serde_json::from_str(&it).ok());
         let Indexes { built, building } = indexes.unwrap_or_default();
         // Each entry should turn up twice: once for its row, and once in its index.
-        let (mut unmatched, mut changes) = (BTreeSet::new(), BTreeMap::new());
+        let (mut unmatched, mut added) = (BTreeSet::new(), None);
         self.batches(&format!("{table}/rows/"), |batch| {
             for ((key, stored), (written, entries)) in batch.iter().zip(self.rewrite(batch)?.1) {
                 unmatched.extend(entries);
@@ -77,15 +86,15 @@ impl TableTrial<'_> {
                 }
                 let [stored, written] = [stored, &written].map(|it| it.parse().unwrap_or_default());
                 if let Some(field) = field_only_in(&stored, &written) {
-                    changes.entry("lost").or_insert_with(|| format!("the module ignores the field `{field}` of {key}, and erases it when it writes that row"));
+                    erased.get_or_insert_with(|| format!("the module ignores the field `{field}` of {key}, and erases it when it writes that row"));
                 }
                 if let Some(field) = field_only_in(&written, &stored).filter(|_| building.is_empty()) {
-                    changes.entry("new").or_insert_with(|| format!("pages show {key} without the new field `{field}` until that row is written; building an index writes all rows"));
+                    added.get_or_insert_with(|| format!("pages show {key} without the new field `{field}` until that row is written; building an index writes all rows"));
                 }
             }
             Ok(())
         })?;
-        warnings.extend(changes.into_values());
+        warnings.extend(added);
         warnings.extend(building.iter().map(|index| format!("the index {index} of the table {table} cannot be queried until further calls of `reindex` have finished it")));
         built.iter().try_for_each(|index| self.try_index(table, index, &mut unmatched))
     }
@@ -230,7 +239,7 @@ mod tests {
     }
 
     /// Tries a module that calls its table `table`, and makes this of the only row.
-    fn trial(table: &str, rewritten: Result<(&str, &str), &str>) -> Result<Vec<String>, String> {
+    fn trial(table: &str, rewritten: Result<(&str, &str), &str>) -> Result<Findings, String> {
         let rows = [
             ("t/by/a/1/x", ""),
             ("t/indexes", r#"{"built":["a"],"building":[]}"#),
@@ -246,16 +255,22 @@ mod tests {
     }
 
     #[test]
-    fn a_module_fails_on_a_row_or_an_index_and_is_warned_of_a_lost_field_or_table() {
+    fn a_module_fails_on_a_row_or_an_index_and_a_lost_field_or_table_is_found() {
         let same = (r#"{"a":1}"#, "t/by/a/1/x");
-        assert_eq!(trial("t", Ok(same)), Ok(Vec::new()));
+        assert_eq!(trial("t", Ok(same)), Ok(Findings::default()));
         assert_eq!(trial("t", Err("missing field")), Err("missing field".to_owned()));
         assert!(
             trial("t", Ok((same.0, "t/by/a/2/x")))
                 .unwrap_err()
                 .contains("give the index a new name")
         );
-        assert!(trial("t", Ok(("{}", same.1))).unwrap()[0].contains("ignores the field `a`"));
-        assert!(trial("u", Ok(same)).unwrap()[0].contains("was it renamed?"));
+        assert!(
+            trial("t", Ok(("{}", same.1)))
+                .unwrap()
+                .erased
+                .unwrap()
+                .contains("ignores the field `a`")
+        );
+        assert!(trial("u", Ok(same)).unwrap().warnings[0].contains("was it renamed?"));
     }
 }

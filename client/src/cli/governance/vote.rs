@@ -13,8 +13,8 @@ use conclave_module::Module;
 
 use super::taken_over::TakenOver;
 use super::{
-    addresses, ask, checks, consequences, deploying, module_file, newcomer, old_blocks, prefixes,
-    readiness, rehearsal, repeated, report,
+    addresses, ask, checks, consequences, deploying, field_changes, module_file, newcomer,
+    old_blocks, prefixes, readiness, rehearsal, repeated, report,
 };
 use crate::cli::common::require_proofs;
 use crate::cli::output::Failure;
@@ -31,25 +31,38 @@ pub(in crate::cli) struct Vote {
     pub(super) is_for_module: bool,
 }
 
-/// Prepares a proposal. With `force` it may put the quorum or another organization's keys at risk.
+/// The risks that an owner has accepted with options.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::cli) struct Accepted {
+    /// Those to the quorum and to another organization's keys, and a deployment that may fail.
+    pub(in crate::cli) force: bool,
+    /// An upgrade that changes which fields are secret, or erases a stored field.
+    pub(in crate::cli) field_changes: bool,
+}
+
+/// Prepares a proposal.
 pub(in crate::cli) async fn proposal(
     client: &Client,
     overview: &Overview,
     (motion, evidence): (Motion, Option<Vec<u8>>),
-    force: bool,
+    accepted: Accepted,
 ) -> Result<Vote, Failure> {
     let proven = proven(client, &motion, evidence.as_deref())?;
     repeated::refuse(overview, &motion)?;
-    let mut warnings = check(client, overview, (&motion, evidence.as_deref()), force).await?;
+    let mut warnings = check(client, overview, (&motion, evidence.as_deref()), accepted).await?;
     if let Some(same) = overview.governance.proposals.iter().find(|it| it.motion == motion) {
         let id = report::short(&same.id);
         warnings.push(format!("proposal {id} asks for the same already; withdraw one of the two, or they split the votes"));
     } else if repeated::is_in_force(overview, &motion) {
         warnings.push("already done: this proposal changes nothing".to_owned());
     }
-    let taken_over =
-        deploying::taken_over(client, overview, &motion, evidence.as_deref().filter(|_| !force))
-            .await?;
+    let taken_over = deploying::taken_over(
+        client,
+        overview,
+        &motion,
+        evidence.as_deref().filter(|_| !accepted.force),
+    )
+    .await?;
     let is_for_module = motion.module().is_some();
     let operation = Operation::Propose { motion, evidence: evidence.unwrap_or_default() };
     ask::require_version(overview, &operation)?;
@@ -57,12 +70,12 @@ pub(in crate::cli) async fn proposal(
 }
 
 /// Prepares the approval of an open proposal. Execution only stores evidence, so this fetches and verifies it, and
-/// `force` does not skip that.
+/// no option skips that.
 pub(in crate::cli) async fn approval(
     client: &Client,
     overview: &Overview,
     proposal: &Proposal,
-    force: bool,
+    accepted: Accepted,
 ) -> Result<Vote, Failure> {
     let mut evidence = None;
     if proposal.has_evidence {
@@ -71,12 +84,13 @@ pub(in crate::cli) async fn approval(
         evidence = Some(bytes);
     }
     let proven = proven(client, &proposal.motion, evidence.as_deref())?;
-    let warnings = check(client, overview, (&proposal.motion, evidence.as_deref()), force).await?;
+    let warnings =
+        check(client, overview, (&proposal.motion, evidence.as_deref()), accepted).await?;
     let taken_over = deploying::taken_over(
         client,
         overview,
         &proposal.motion,
-        evidence.as_deref().filter(|_| !force),
+        evidence.as_deref().filter(|_| !accepted.force),
     )
     .await?;
     Ok(Vote {
@@ -109,7 +123,7 @@ async fn check(
     client: &Client,
     overview: &Overview,
     (motion, evidence): (&Motion, Option<&[u8]>),
-    force: bool,
+    Accepted { force, field_changes }: Accepted,
 ) -> Result<Vec<String>, Failure> {
     if motion.owner_join().is_some_and(Join::is_for_owner)
         && motion.first_keys().is_none()
@@ -133,13 +147,18 @@ async fn check(
     if module.as_ref().is_some_and(Module::needs_version_4) {
         ask::require(overview, ClusterVersion::FOURTH, "a module with events, SHA-256 or Ed25519")?;
     }
-    match &module {
-        Some(module) => warnings.extend(consequences::of_module(client, deploy, module).await?),
-        None => warnings.extend(deploying::require_code(client, overview, (deploy, digest)).await?),
+    if module.is_none() {
+        warnings.extend(deploying::require_code(client, overview, (deploy, digest)).await?);
     }
+    let changes = field_changes::of(client, overview, deploy, module.as_ref()).await?;
     if !force {
-        warnings.extend(rehearsal::rehearse(client, overview, deploy, module).await?);
+        warnings
+            .extend(rehearsal::rehearse(client, overview, deploy, module, field_changes).await?);
     }
+    if !field_changes && !changes.is_empty() {
+        return Err(field_changes::refusal(&changes.join(", and ")));
+    }
+    warnings.extend(changes);
     Ok(warnings)
 }
 

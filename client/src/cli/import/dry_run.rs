@@ -19,7 +19,8 @@ impl Import {
         let client = common.connect()?;
         let check = async {
             // Readers cannot be checked without the cluster.
-            let asks = !self.sealed_for.readers.is_empty() || is_reachable(&client).await;
+            let asks =
+                !self.visibility.sealed_for.readers.is_empty() || is_reachable(&client).await;
             self.check(asks.then_some(&client), common).await
         };
         closing(&client, Box::pin(check)).await.map(|()| ExitCode::Ok)

@@ -34,7 +34,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 
-use super::common::sealed_for::SealedFor;
+use super::common::visibility::Visibility;
 use super::common::{Common, run_blocking};
 use super::output::{Failure, Format, print, print_json};
 use input::{Input, Reading};
@@ -107,7 +107,7 @@ pub(super) struct Import {
     #[arg(long, value_name = "TEXT")]
     prefix: Option<String>,
     #[command(flatten)]
-    sealed_for: SealedFor,
+    visibility: Visibility,
     /// Records in one transaction
     #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u16).range(1..=10_000), value_name = "N")]
     batch: u16,
@@ -143,7 +143,7 @@ impl Import {
             delimiter: None,
             encoding: None,
             prefix: None,
-            sealed_for: SealedFor::default(),
+            visibility: Visibility::default(),
             batch: 200,
             name: None,
         }
@@ -213,12 +213,12 @@ impl Import {
     ) -> Result<Finished, Failure> {
         let reading = self.reading_for(client).await?;
         let (input, samples) = open_checked(self.file.clone(), reading.clone()).await?;
-        if !self.sealed_for.readers.is_empty() {
+        if !self.visibility.sealed_for.readers.is_empty() || client.has_encryption_key() {
             self.check_can_write(client, &samples).await?;
         }
         let checkpoint = self.checkpoint(client).await?;
-        let (readers, seals) = (self.sealed_for.clone(), Arc::clone(&reading.seals));
-        let sender = Arc::new(Sender::new(client, readers, seals, checkpoint.key.clone()));
+        let (visibility, seals) = (self.visibility.clone(), Arc::clone(&reading.seals));
+        let sender = Arc::new(Sender::new(client, visibility, seals, checkpoint.key.clone()));
         let held = sender.read_progress().await?;
         let start = self.start(held.as_deref())?;
         if self.resume && held.is_none() {
@@ -267,7 +267,7 @@ impl Import {
     }
 
     async fn check_can_write(&self, client: &Client, samples: &Samples) -> Result<(), Failure> {
-        let writer = self.sealed_for.apply(client.clone());
+        let writer = self.visibility.apply(client.clone());
         for key in samples.all() {
             match writer.check_can_write(key).await {
                 Err(ClientError::Refused(why)) => {
@@ -327,7 +327,7 @@ impl Import {
             mixed: Arc::default(),
             limits,
             seals,
-            needs_seal: !self.sealed_for.readers.is_empty(),
+            needs_seal: !self.visibility.sealed_for.readers.is_empty(),
             closed: Vec::new(),
             record_bytes_max: transaction_bytes_max.saturating_sub(overhead),
         })

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use tokio::sync::Mutex;
 
 use crate::cli::common::sealed_for::SealedFor;
+use crate::cli::common::visibility::Visibility;
 
 /// More values of the progress key than the transactions in flight can name.
 const REMEMBERED: usize = 64;
@@ -36,12 +37,13 @@ pub(super) struct Sender {
 impl Sender {
     pub(super) fn new(
         client: &Client,
-        sealed_for: SealedFor,
+        Visibility { sealed_for, public }: Visibility,
         seals: Arc<Seals>,
         progress_key: Vec<u8>,
     ) -> Self {
+        let public_prefix = if public { &[] } else { &progress_key[..] };
         Self {
-            client: client.clone().with_envelopes(),
+            client: client.clone().with_envelopes().with_public_prefix(public_prefix),
             sealed_for,
             seals,
             progress_key,
@@ -91,14 +93,18 @@ impl Sender {
             }
         }
         let writer = self.sealed_for.apply(self.client.clone());
+        let mut to_seal = Vec::new();
         for (key, value) in transaction.puts_mut() {
             if key == self.progress_key {
                 *value = self.stored_progress(value).await?;
             } else if self.seals.over(key).is_some() {
-                *value = writer.seal(key, std::mem::take(value)).await?;
+                to_seal.push((key, value));
             } else if !self.sealed_for.readers.is_empty() {
                 writer.check_can_write(key).await?;
             }
+        }
+        if !to_seal.is_empty() {
+            writer.seal_each(to_seal).await?;
         }
         let mut committed = self.client.transact(&transaction).await?;
         if let Some(OperationResult::Get(Some(found))) = committed.results.last_mut() {

@@ -1,6 +1,6 @@
 //! The results of votes on which it depends whether a client may send a value.
 
-use super::Deployments;
+use conclave_crypto::digest::Digest;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,19 +10,13 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct InForce {
     /// The version of each application that has one. Its samples say which fields are secret.
     pub versions: BTreeMap<String, u32>,
+    /// The digest of each of those versions that has one. After a restore from backups, other code may get the same number.
+    pub digests: BTreeMap<String, Digest>,
     /// The organizations that were expelled, for which nobody may encrypt.
     pub expelled: BTreeSet<String>,
 }
 
 impl InForce {
-    /// The versions of these applications, and these expulsions.
-    #[must_use]
-    pub fn new(deployments: &Deployments, expelled: BTreeSet<String>) -> Self {
-        let versions =
-            deployments.0.iter().filter_map(|(name, it)| Some((name.clone(), it.version?)));
-        Self { versions: versions.collect(), expelled }
-    }
-
     /// A number that grows with every change, since versions only rise and an expulsion is final.
     #[must_use]
     pub fn order(&self) -> u64 {

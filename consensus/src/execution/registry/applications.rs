@@ -30,8 +30,16 @@ impl Registry {
     /// Their versions, and the expulsions.
     #[must_use]
     pub fn in_force(&self) -> InForce {
-        let expelled = self.governance().map(|it| it.former_names.clone());
-        InForce::new(&self.deployments, expelled.unwrap_or_default())
+        let versions =
+            self.deployments.0.iter().filter_map(|(name, it)| Some((name.clone(), it.version?)));
+        let digests = self.runs.iter().filter_map(|(name, runs)| {
+            Some((name.clone(), runs.iter().rfind(|it| it.succeeded)?.digest?))
+        });
+        InForce {
+            versions: versions.collect(),
+            digests: digests.collect(),
+            expelled: self.governance().map(|it| it.former_names.clone()).unwrap_or_default(),
+        }
     }
 
     /// The [order](InForce::order) of that value. It is cheap enough to compute for every block.

@@ -109,7 +109,7 @@ impl Api {
             let lines = Line::of(page.changes, !is_row, Opener::Values(&self.client)).await?;
             // A program must not take an envelope for the value.
             for line in
-                lines.iter().filter(|it| is_one_value && it.protection == Protection::Unreadable)
+                lines.iter().filter(|it| is_one_value && it.inputs.protection == Protection::Unreadable)
             {
                 self.client.open(&line.entry.key, &line.entry.value).await?;
             }

@@ -3,7 +3,6 @@
 use clap::Args;
 use conclave_client_lib::client::Client;
 use conclave_client_lib::error::ClientError;
-use conclave_client_lib::for_cli::names_readers;
 use conclave_config::text::Utf8Text;
 use conclave_consensus::clients::sealing::inputs::{OPENED, envelopes_in};
 use serde_json::value::RawValue;
@@ -50,7 +49,7 @@ impl Wrap {
     }
 }
 
-/// Makes an envelope. A mistyped prefix may lie under a wider seal, so unless the readers are named it has to be a seal's own.
+/// Makes an envelope, as JSON.
 pub(in crate::cli) async fn wrap_as_json(
     client: &Client,
     prefix: &str,
@@ -58,13 +57,6 @@ pub(in crate::cli) async fn wrap_as_json(
     json: &str,
 ) -> Result<String, ClientError> {
     let wrapped = client.wrap(prefix, about, json).await?;
-    if wrapped.prefix != prefix && !names_readers(client) {
-        return Err(ClientError::Invalid(format!(
-            "{prefix:?} is not a sealed prefix of its own, so all recipients of {:?} could read this envelope; give that prefix, or \
-             name the readers with --sealed-for",
-            wrapped.prefix
-        )));
-    }
     Ok(serde_json::to_string(&wrapped).expect("plain fields"))
 }
 

@@ -11,6 +11,7 @@ use clap::{Args, Subcommand};
 use conclave_client_lib::client::Client;
 use conclave_client_lib::sealing::HandedOut;
 use conclave_config::client_key::Passphrase;
+use conclave_config::home::client_config::ClientConfig;
 use conclave_config::home::ownership::KeepOwner;
 use conclave_config::home::{encryption_keys, seals_file};
 use conclave_config::program::command_line::on_disk;
@@ -61,6 +62,9 @@ enum Action {
         /// Takes the passphrase from the first line of this file; the key of a home that has a passphrase always gets that one
         #[arg(long, value_name = "FILE", conflicts_with = "passphrase")]
         passphrase_from: Option<PathBuf>,
+        /// Lets that home send plain values under this prefix, which it otherwise withholds once it has the key; may be repeated
+        #[arg(long, value_name = "PREFIX")]
+        public: Vec<String>,
     },
     /// Lists the sealed prefixes with their recipients and fingerprints
     List,
@@ -87,8 +91,8 @@ impl Sealed {
                 Action::Add(add) => add.run(client, common).await,
                 Action::Remove(remove) => remove.run(client, common).await,
                 Action::Renew(renew) => renew.run(client, common).await,
-                Action::Key { out, passphrase, passphrase_from } => {
-                    hand_out(client, &out, (passphrase, passphrase_from), common).await
+                Action::Key { out, passphrase, passphrase_from, public } => {
+                    hand_out(client, &out, (passphrase, passphrase_from), &public, common).await
                 }
                 Action::Wrap(wrap) => wrap.run(client).await,
                 Action::Open(open) => open.run(client).await,
@@ -106,8 +110,17 @@ async fn hand_out(
     client: &Client,
     out: &Path,
     (encrypts, passphrase_from): (bool, Option<PathBuf>),
+    public: &[String],
     common: &Common,
 ) -> Result<(), Failure> {
+    let settings = match ClientConfig::load(out) {
+        Err(error) if !public.is_empty() => {
+            return Err(Failure::invalid(format!(
+                "--public needs a client's home, and otherwise you list the prefixes in public_prefixes of its client.toml: {error}"
+            )));
+        }
+        loaded => loaded.ok(),
+    };
     let file = out.join(format!("{}N", encryption_keys::FILE_PREFIX));
     let given = passphrase_from.as_deref().map(Passphrase::read_new);
     let passphrase =
@@ -115,6 +128,9 @@ async fn hand_out(
     let _owner = KeepOwner::of(out);
     let HandedOut { files, disputed, .. } =
         client.hand_out(out, passphrase.as_ref()).await.map_err(ask::explain)?;
+    if let Some(settings) = settings.as_ref().filter(|_| !public.is_empty()) {
+        settings.add_public_prefixes(public)?;
+    }
     for prefix in disputed {
         warn(&format!(
             "that home remembers other recipients of {prefix:?} than this one, as after a restore or a takeover, and keeps them; if it \
@@ -132,6 +148,11 @@ async fn hand_out(
          {} has the recipients that this owner trusts",
         seals_file::FILE_NAME
     ));
+    if public.is_empty() && settings.is_none_or(|it| it.public_prefixes.is_empty()) {
+        note(
+            "that home now withholds every value outside a seal; if it also writes public ones, run this again with --public PREFIX",
+        );
+    }
     Ok(())
 }
 

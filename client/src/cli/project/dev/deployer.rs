@@ -152,7 +152,8 @@ impl Deployer {
             proposer,
             &ask::overview(proposer).await?,
             (motion, Some(module)),
-            self.force,
+            // The cluster holds no real data, and changing fields is what a developer does there.
+            vote::Accepted { force: self.force, field_changes: true },
         )
         .await?;
         vote.warnings.iter().for_each(|it| warn(it));

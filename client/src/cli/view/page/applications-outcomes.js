@@ -24,7 +24,7 @@ export function unknown({ name, key }, { reason, is_repeatable, is_offline }, se
 }
 
 /** A final result. `proves` says whether the cluster's replicas sign. */
-export function described(name, isCall, { failure, is_refused, is_withheld, warning, text, height, position, receipt }, proves) {
+export function described(name, isCall, { failure, is_refused, is_withheld, text, height, position, receipt }, proves) {
   if (failure) return failed("The call did not run.", failure);
   if (is_withheld) return [h("strong", "Withheld, to keep a secret."), h("p.scroll", { tabindex: 0 }, foreign(`${capital(text)}.`))];
   const headline = is_refused ? (position ? "Refused; the ledger keeps the input." : "Refused, and nothing changed.") : isCall ? "The call took effect." : "The query has a reply.";
@@ -41,7 +41,6 @@ export function described(name, isCall, { failure, is_refused, is_withheld, warn
   return [
     h(".row", h("strong", headline), h("span.end", mark(receipt ? "proven" : proves ? "agreed" : "reported"))),
     h(is_refused ? "p.scroll" : "code.scroll", { tabindex: 0 }, foreign(is_refused ? `${capital(text)}.` : indented(text))),
-    warning && h("p", foreign(`Warning: ${warning}.`)),
     h(".row", h("span.soft", foreign(name), position ? ", in " : ", as of ", h("a", { href: blockAddress(height) }, `block ${number(height)}`)),
       proves && position ? h("button.end.receipt", { type: "button", onclick: save }, icon("down"), "Get the receipt") : h("span.soft.end", "There is no receipt.")),
     problem,
