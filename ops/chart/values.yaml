@@ -78,6 +78,8 @@ gateway:
   replicas: 1
   # The name of a Secret with the `key` of a client, and if it has them its `passphrase`, `own-replicas`, `encryption-key.N` and `seals.json`.
   keySecret: ""
+  # With an encryption key, the gateway writes plain values only under these prefixes, such as /registry/.
+  publicPrefixes: []
   # The name of a Secret with `tls.crt`, `tls.key`, and the `ca.crt` that signs the callers' certificates.
   # The gateway admits everybody who has such a certificate, unless `options` has --allowed-name.
   tlsSecret: ""

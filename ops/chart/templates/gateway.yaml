@@ -11,6 +11,9 @@ data:
   client.toml: |
     genesis = "genesis.toml"
     session = "/tmp/session.json"
+    {{- with .Values.gateway.publicPrefixes }}
+    public_prefixes = {{ toJson . }}
+    {{- end }}
 ---
 # The gateway has its own Pod, which cannot read the replica's key and serves while the replica is down.
 apiVersion: apps/v1

@@ -142,10 +142,11 @@ func (c *Cluster) Conclave(args ...string) []byte {
 }
 
 // Seal seals a prefix for the client's organization alone, and gives the client the key.
+// The programs under test choose their own keys, so all others are public.
 func (c *Cluster) Seal(prefix string) {
 	owner := []string{"--home", filepath.Join(c.home(0), "owner"), "--timeout", "60s", "sealed"}
 	c.run("conclave", append(owner, "create", prefix)...)
-	c.run("conclave", append(owner, "key", "--out", c.Client())...)
+	c.run("conclave", append(owner, "key", "--out", c.Client(), "--public", "")...)
 }
 
 // Stores reports whether any file of a replica has this text. A running replica may remove files meanwhile.

@@ -1,7 +1,7 @@
 //! Seeded mistakes in keys, prefixes and versions, of which none may publish a secret.
 
 use conclave_client::{Client, ClientHome};
-use conclave_tests::{Cluster, Setup, http, seed::seed, wait};
+use conclave_tests::{Cluster, Setup, http, seed, wait};
 use data_encoding::BASE64;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
