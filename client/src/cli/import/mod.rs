@@ -233,7 +233,7 @@ impl Import {
             key_source: key_source.get().cloned(),
         };
         let mut records = input.stream(reading, meter.bytes());
-        let (progress, sealed) = skip((client, &sender), &mut records, &start, &self.file).await?;
+        let (progress, sealed) = skip(Some(&sender), &mut records, &start, &self.file).await?;
         let first = records.recv().await;
         if first.is_none() && start.finished {
             return Ok(finished((Imported::default(), 0)));

@@ -147,9 +147,9 @@ pub(super) fn piped_name() -> String {
 }
 
 /// Skips the records that are in the ledger already and checks that they are the same. Returns the progress after them, and the
-/// sealed values among them.
+/// sealed values among them. Without a `sender`, no record lies under a seal.
 pub(super) async fn skip(
-    (client, sender): (&Client, &Sender),
+    sender: Option<&Sender>,
     records: &mut mpsc::Receiver<Result<ParsedRecord, RecordError>>,
     start: &Progress,
     file: &Path,
@@ -162,7 +162,9 @@ pub(super) async fn skip(
             found.map_err(|error| Failure::invalid(format!("{}: {error}", file.display())))?;
         reached = reached.after_found(&found);
         earlier = earlier.after(&found.as_read_earlier());
-        if let Some((seal, keys)) = sender.seal_of(&found).await? {
+        if let Some(sender) = sender
+            && let Some((seal, keys)) = sender.seal_of(&found).await?
+        {
             let Record { key, value, .. } = &found.record;
             sealed.add((seal, &keys), value);
             if values.len() <= COMPARED_MAX {
@@ -174,7 +176,7 @@ pub(super) async fn skip(
     let is_same = reached.records == start.records
         && (sealed.matches(reached.digest, start.digest)
             || earlier.digest == start.digest
-            || (reached.digest == start.digest && are_stored(client, &sealed, values).await?));
+            || (reached.digest == start.digest && are_stored(sender, &sealed, values).await?));
     if is_same {
         return Ok((reached, sealed));
     }
@@ -188,13 +190,14 @@ pub(super) async fn skip(
 
 /// Whether the ledger has all these values, each given by the fingerprints of its key and itself.
 async fn are_stored(
-    client: &Client,
+    sender: Option<&Sender>,
     sealed: &SealedDigest,
     mut values: HashMap<Digest, Digest>,
 ) -> Result<bool, Failure> {
     if values.len() > COMPARED_MAX {
         return Ok(false);
     }
+    let Some(client) = sender.map(|it| &it.reader) else { return Ok(values.is_empty()) };
     for seal in sealed.seals() {
         let mut pages =
             client.pages(PageQuery::first(&Range::new(KeyRange::prefix(seal.as_bytes()))));

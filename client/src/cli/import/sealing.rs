@@ -23,6 +23,8 @@ const REMEMBERED: usize = 64;
 pub(super) struct Sender {
     /// It neither encrypts nor decrypts by itself.
     client: Client,
+    /// This one decrypts what it reads.
+    pub(super) reader: Client,
     /// The readers of the records. The progress key has no secret, and may lie outside their seals.
     sealed_for: SealedFor,
     seals: Arc<Seals>,
@@ -44,6 +46,7 @@ impl Sender {
         let public_prefix = if public { &[] } else { &progress_key[..] };
         Self {
             client: client.clone().with_envelopes().with_public_prefix(public_prefix),
+            reader: client.clone(),
             sealed_for,
             seals,
             progress_key,

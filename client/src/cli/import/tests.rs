@@ -76,7 +76,7 @@ fn continued(text: &str, start: &Progress) -> Result<(Vec<Vec<u8>>, Progress), F
     let mut records = Input::open(file.path()).unwrap().stream(reading, Arc::default());
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     runtime.block_on(async {
-        let progress = skip(&mut records, start, Path::new("f")).await?;
+        let (progress, _) = skip(None, &mut records, start, Path::new("f")).await?;
         let mut keys = Vec::new();
         while let Some(found) = records.recv().await {
             keys.push(found.unwrap().record.key);
