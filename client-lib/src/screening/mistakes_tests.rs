@@ -65,7 +65,7 @@ impl TryFrom<String> for Date {
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
         let parts = Vec::from_iter(text.split('-').map_while(|it| it.parse::<u16>().ok()));
-        if matches!(parts[..], [1000.., 1..=12, 1..=31]) {
+        if matches!(parts[..], [1000..=9999, 1..=12, 1..=31]) {
             Ok(Self(text))
         } else {
             Err("not a date")
