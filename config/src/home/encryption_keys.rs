@@ -9,7 +9,7 @@ use crate::files::create_private_directory;
 use conclave_consensus::execution::governance::seals::{FormerKey, Generation, Recipient};
 use conclave_crypto::encryption_key::EncryptionKey;
 use conclave_crypto::envelope::Secret;
-use conclave_crypto::{Digest, SecretKey};
+use conclave_crypto::{Digest, PublicKey, SecretKey};
 use conclave_system::files::Stamp;
 use std::collections::BTreeMap;
 use std::fs;
@@ -44,6 +44,8 @@ pub struct EncryptionKeys {
 struct KeyFile {
     path: PathBuf,
     stamp: Option<Stamp>,
+    /// Its public key and whether it has a passphrase, which take no passphrase to read.
+    header: Option<(PublicKey, bool)>,
     listed: Instant,
     /// The passphrase of the home's own key.
     passphrase: Option<Passphrase>,
@@ -73,11 +75,22 @@ impl EncryptionKeys {
         if found.len() == self.files.len() && found.iter().all(is_same) {
             return false;
         }
-        self.files = found;
+        let known = std::mem::take(&mut self.files);
+        self.load(found, &known);
+        // Then the user is removing the home's passphrase, and the signing key comes last.
+        let was_decrypted = |(number, new): (&u32, &KeyFile)| {
+            let old = known.get(number).and_then(|it| it.header);
+            old.is_some_and(|(public, was_encrypted)| {
+                was_encrypted && new.header == Some((public, false))
+            })
+        };
+        if self.files.iter().any(was_decrypted) {
+            self.passphrase = None;
+        }
         if let Some(passphrase) = &self.passphrase {
             // A home that cannot be written, such as a mounted secret, still has to open.
             self.files.values().for_each(|file| drop(protect(&file.path, passphrase)));
-            self.files = self.list();
+            self.load(self.list(), &known);
         }
         true
     }
@@ -171,8 +184,23 @@ impl EncryptionKeys {
         BTreeMap::from_iter(list(&self.directories).map(|(number, path)| {
             let stamp = fs::metadata(&path).ok().as_ref().map(Stamp::of);
             let (listed, passphrase) = (Instant::now(), self.passphrase.clone());
-            (number, KeyFile { path, stamp, listed, passphrase, content: None })
+            (number, KeyFile { path, stamp, header: None, listed, passphrase, content: None })
         }))
+    }
+
+    /// Takes these files. A key that was read stays, since its file may only have got a passphrase that this process does not know.
+    fn load(&mut self, found: BTreeMap<u32, KeyFile>, known: &BTreeMap<u32, KeyFile>) {
+        self.files = found;
+        for (number, file) in &mut self.files {
+            file.header = client_key::public(&file.path)
+                .ok()
+                .zip(client_key::has_passphrase(&file.path).ok());
+            let public = |it: &KeyFile| it.header.map(|(public, _)| public);
+            let same = known
+                .get(number)
+                .filter(|old| public(file).is_some() && public(old) == public(file));
+            file.content = same.and_then(|it| it.content.clone()).filter(Result::is_ok);
+        }
     }
 
     fn describe_lack(&self, generation: &Generation) -> String {
@@ -252,4 +280,25 @@ fn protect(path: &Path, passphrase: &Passphrase) -> Result<(), ConfigError> {
 fn read(path: &Path, passphrase: Option<&Passphrase>) -> Result<Arc<EncryptionKey>, String> {
     let key = client_key::read_trying(path, passphrase).map_err(|error| error.to_string())?;
     EncryptionKey::new(key).map(Arc::new).ok_or_else(|| format!("{}: {IN_AGENT}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_running_process_keeps_its_key_and_lets_the_user_change_or_remove_the_passphrase() {
+        let home = tempfile::tempdir().unwrap();
+        let [own, key] = [1, 2].map(|it| SecretKey::from_seed([it; 32]));
+        let (path, [first, second]) = (file(home.path(), 1), ["one", "two"].map(Passphrase::new));
+        client_key::write_new(&path, &key, first.as_ref()).unwrap();
+        let mut keys =
+            EncryptionKeys { passphrase: first, ..EncryptionKeys::new(&[home.path()], own) };
+        assert!(keys.refresh() && keys.fault().is_none());
+        for passphrase in [second, None] {
+            client_key::set_passphrase(&path, &key, passphrase.as_ref()).unwrap();
+            assert!(keys.refresh() && keys.fault().is_none());
+            assert_eq!(client_key::has_passphrase(&path).unwrap(), passphrase.is_some());
+        }
+    }
 }
