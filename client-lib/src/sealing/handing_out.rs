@@ -38,7 +38,7 @@ impl Client {
     /// If that home has a passphrase, the keys get it too. It is asked for as [`client_key::read`] does, unless it is given.
     ///
     /// # Errors
-    /// As [`Self::recipient`], when the home belongs to a node or to another organization's client, when its passphrase is missing
+    /// As [`Self::recipient`], when the home belongs to a node, to a revoked client or to another organization's, when its passphrase is missing
     /// or wrong, and when a file cannot be written.
     pub async fn hand_out(
         &self,
@@ -48,6 +48,7 @@ impl Client {
         let ownership = self.ownership().await?;
         let entry = self.check_home(home, &ownership.organization).await?;
         let keys = self.all_keys(&ownership).await?;
+        self.check_removals().await?;
         let (directory, given) = (home.to_owned(), passphrase.cloned());
         // A passphrase may have to be typed.
         let write = move || -> Result<Vec<_>, ConfigError> {
@@ -159,7 +160,28 @@ impl Client {
         Ok(fingerprint == earlier.fingerprint)
     }
 
-    /// Refuses the home of a node, and of another organization's client. Returns the entry of its client, if it has one.
+    /// Refuses to pass on an accepted seal that has a recipient whom this owner has removed, as after a restore from backups.
+    async fn check_removals(&self) -> Result<(), ClientError> {
+        let file = self.seal_state().file()?;
+        for (prefix, removed) in file.removed.iter().filter(|(_, it)| !it.is_empty()) {
+            let newest = self.generation(prefix.as_bytes()).await?;
+            let accepted = file.accepted.get(prefix).map(|it| it.fingerprint);
+            if let Some(newest) =
+                newest.filter(|it| it.signer == self.key() && Some(it.fingerprint()) == accepted)
+                && let Some(back) =
+                    newest.recipients().find(|it| removed.contains(&it.organization))
+            {
+                return Err(ClientError::Invalid(format!(
+                    "this owner has removed {:?} from {prefix:?}, but the ledger has lost that, as after a restore from backups; run \
+                     `conclave sealed remove` again before any client writes there",
+                    back.organization
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Refuses the home of a node, of a revoked client, and of another organization's. Returns the entry of its client, if it has one.
     async fn check_home(
         &self,
         home: &Path,
@@ -170,6 +192,13 @@ impl Client {
             match self.entry_as(Consistency::Linearizable, key).await? {
                 Some(other) if other.organization != organization => {
                     format!("a client of {:?}", other.organization)
+                }
+                None if self.genesis().clients.iter().any(|it| it.key == key)
+                    || SealsFile::load(home, self.cluster())?
+                        .client
+                        .is_some_and(|it| it.key == key) =>
+                {
+                    "a client that was revoked".to_owned()
                 }
                 own => return Ok(own),
             }

@@ -9,6 +9,7 @@ use conclave_consensus::execution::governance::{self, Overview};
 use conclave_consensus::execution::kv::call::Revision;
 use conclave_crypto::envelope::Secret;
 use conclave_crypto::{Digest, Signed};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -116,11 +117,12 @@ impl Client {
         let generation = draft.generation(self.key(), &mut rand::random).map_err(invalid)?;
         let signed = Signed::try_sign(generation.clone(), self.secret_key(), &self.cluster())
             .map_err(ClientError::from)?;
+        let before = self.seal_state().keyring.read().generation(&generation.prefix).cloned();
         let (height, reply) =
             self.order_extended(&Operation::AddGeneration(Box::new(signed)), called).await?;
         require_done(reply)?;
         let announced = self.until_announced(|it| it.include(height), height, called).await;
-        self.remember(&generation)?;
+        self.remember(&generation, before.as_ref().map(|it| &it.value))?;
         announced?;
         Ok(generation)
     }
@@ -259,12 +261,22 @@ impl Client {
     }
 
     /// Makes the home trust its own generation, so that it notices if a restore loses that, and keep its recipient files.
-    fn remember(&self, generation: &Generation) -> Result<(), ClientError> {
+    fn remember(
+        &self,
+        generation: &Generation,
+        before: Option<&Generation>,
+    ) -> Result<(), ClientError> {
+        let names = |it: &Generation| {
+            BTreeSet::from_iter(it.recipients().map(|it| it.organization.clone()))
+        };
+        let (now, before) = (names(generation), before.map(names).unwrap_or_default());
         let seal = Seal::of(generation, Revision::default());
         self.seal_state().keyring.write().trust(seal.clone());
         self.seal_state().keyring.write().accept_takeovers(&seal);
         let stored = self.seal_state().update_file(|file| {
             file.accept(&seal);
+            let removed = file.removed.entry(seal.prefix.clone()).or_default();
+            *removed = &(&*removed | &(&before - &now)) - &(&now - &before);
             generation.wraps.iter().for_each(|it| file.keep_recipient(&it.recipient));
         });
         stored.map_err(|error| {

@@ -12,7 +12,7 @@ use conclave_consensus::common::membership::ClientEntry;
 use conclave_consensus::execution::governance::seals::{Recipient, Seal, Seals};
 use conclave_crypto::{Digest, Signed};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::{fs, io};
 
@@ -43,6 +43,9 @@ pub struct SealsFile {
     /// In an owner's home, the number of the last key that it has tried to publish.
     #[serde(default)]
     pub published_number: u32,
+    /// In an owner's home, the organizations that it has removed from each prefix, so that a restore cannot readmit them unnoticed.
+    #[serde(default)]
+    pub removed: BTreeMap<String, BTreeSet<String>>,
 }
 
 impl SealsFile {

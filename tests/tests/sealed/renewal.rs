@@ -72,3 +72,28 @@ fn after_a_restore_neither_sealed_key_nor_a_new_seal_goes_back() {
     sh(&format!("owner 2 sealed accept deals/ {}; owner 2 sealed key --out net/client2; client 2 put deals/2 two", fingerprint())).succeeds();
     assert_eq!([0, 1].map(|it| deals(&cluster, it)), ["two", "(sealed)"]);
 }
+
+#[test]
+fn after_a_restore_no_client_is_told_to_trust_a_recipient_that_its_owner_has_removed() {
+    let mut cluster = start(Setup::raft());
+    let copies = Vec::from_iter((0..3).map(|id| cluster.scratch(&format!("copy{id}"))));
+    cluster.stop_all();
+    cluster.nodes.iter().zip(&copies).for_each(|(node, copy)| node.save(copy));
+    cluster.start_all();
+    sh(&cluster, "owner 0 sealed remove deals/ globex; client 0 put deals/1 one").succeeds();
+    cluster.stop_all();
+    cluster.nodes.iter().zip(&copies).for_each(|(node, copy)| node.restore(copy));
+    cluster.accept_loss();
+    cluster.start_all();
+    cluster.wait_ready();
+
+    let sh = |script: &str| sh(&cluster, script);
+    let fingerprint = sh("owner 0 sealed list -w json").succeeds().json()[0]["fingerprint"].take();
+    sh(&format!("owner 0 sealed accept deals/ {fingerprint}")).succeeds().says(&["globex"]);
+    let hand_out = "owner 0 sealed key --out net/client0";
+    sh(hand_out).exits(3).says(&["has removed \"globex\"", "sealed remove"]);
+    sh(&format!("owner 0 sealed remove deals/ globex; {hand_out}; client 0 put deals/2 two"))
+        .succeeds();
+    assert_eq!([0, 1].map(|it| deals(&cluster, it)), ["two", "(sealed)"]);
+    sh(&format!("owner 0 sealed add deals/ --for globex; {hand_out}")).succeeds();
+}

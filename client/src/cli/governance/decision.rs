@@ -189,7 +189,11 @@ fn print_words(
     reply: &Reply,
 ) -> Result<(), Failure> {
     if let Reply::Removed(keys) = reply {
-        return keys.iter().try_for_each(|key| print(format!("revoked {key}\n").as_bytes()));
+        keys.iter().try_for_each(|key| print(format!("revoked {key}\n").as_bytes()))?;
+        note(
+            "a revoked client keeps an encryption key that it had; replace that with `conclave sealed recipient --next`",
+        );
+        return Ok(());
     }
     let (Reply::Voted { proposal, .. } | Reply::Deployed { proposal, .. }) = reply else {
         return print(format!("OK: {subject}\n").as_bytes());

@@ -148,10 +148,17 @@ async fn hand_out(
          {} has the recipients that this owner trusts",
         seals_file::FILE_NAME
     ));
-    if public.is_empty() && settings.is_none_or(|it| it.public_prefixes.is_empty()) {
-        note(
-            "that home now withholds every value outside a seal; if it also writes public ones, run this again with --public PREFIX",
-        );
+    match settings {
+        None => note(&format!(
+            "{} is not a client's home, so no client has the key until you copy these files into its home",
+            shell_word(out)
+        )),
+        Some(it) if public.is_empty() && it.public_prefixes.is_empty() => {
+            note(
+                "that home now withholds every value outside a seal; if it also writes public ones, run this again with --public PREFIX",
+            );
+        }
+        Some(_) => {}
     }
     Ok(())
 }
@@ -168,6 +175,10 @@ async fn accept(
         )
     })?;
     client.accept_seal(prefix, fingerprint).await?;
+    if let Some(accepted) = client.generation(prefix.as_bytes()).await? {
+        let readers = Vec::from_iter(accepted.recipients().map(|it| &it.organization));
+        note(&format!("what is written under {prefix:?} from now on can be read by {readers:?}"));
+    }
     match common.format(Format::Simple) {
         Format::Json => print_json(&json!({"prefix": prefix, "fingerprint": fingerprint})),
         Format::Simple | Format::Table => print(b"OK\n"),
