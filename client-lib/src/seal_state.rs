@@ -26,8 +26,8 @@ pub(crate) struct SealState {
     pub(crate) keys: Mutex<EncryptionKeys>,
     /// Whether `keys` has had files, or this owner has derived a key. A write must not wait for that lock.
     has_key: AtomicBool,
-    /// The home's prefixes for plain values, which count if it has a key.
-    pub(crate) public_prefixes: RwLock<Vec<String>>,
+    /// The home's prefixes for plain values, which count if it has a key, and when they were read.
+    public_prefixes: RwLock<(Arc<[String]>, Instant)>,
     /// The path of `client.toml`.
     settings: PathBuf,
     /// The client's own entry, as it was last read.
@@ -70,7 +70,7 @@ impl SealState {
             keyring: RwLock::new(keyring),
             has_key: (keys.has_files() || file.key_number > 0).into(),
             keys: Mutex::new(keys),
-            public_prefixes: RwLock::new(home.config.public_prefixes.clone()),
+            public_prefixes: RwLock::new((home.config.public_prefixes[..].into(), Instant::now())),
             settings: home.config.path.clone(),
             entry: RwLock::new(entry.map(Arc::new)),
             reading: tokio::sync::Mutex::default(),
@@ -154,10 +154,15 @@ impl SealState {
         self.exchange_with_file();
     }
 
-    /// Reads the public prefixes again, since `sealed key` changes them while a gateway runs.
-    pub(crate) fn reload_public_prefixes(&self) {
-        if let Ok(config) = ClientConfig::load(directory_of(&self.settings)) {
-            *self.public_prefixes.write() = config.public_prefixes;
+    /// The public prefixes, which may change while a gateway runs. They are read again if they are a second old, or on demand.
+    pub(crate) fn public_prefixes(&self, must_read: bool) -> Arc<[String]> {
+        let (known, read_at) = self.public_prefixes.read().clone();
+        if !must_read && read_at.elapsed() < RELOAD_INTERVAL {
+            return known;
         }
+        let config = ClientConfig::load(directory_of(&self.settings));
+        let prefixes = config.map_or(known, |it| it.public_prefixes.into());
+        *self.public_prefixes.write() = (Arc::clone(&prefixes), Instant::now());
+        prefixes
     }
 }

@@ -7,7 +7,7 @@ use conclave_crypto::Digest;
 use parking_lot::RwLock;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use super::declaration::Declaration;
 use super::inspection::{Dummies, Inspection};
@@ -25,7 +25,7 @@ pub(crate) struct Samples {
     /// The names in the samples, and those that the parser has listed.
     pub(super) names: BTreeSet<String>,
     /// The shapes of the samples, and those that have passed.
-    shapes: BTreeSet<Digest>,
+    shapes: OnceLock<BTreeSet<Digest>>,
 }
 
 /// Shared by all clones of a client. It has only applications that are deployed.
@@ -41,23 +41,37 @@ pub(crate) struct SampleMemory {
 impl Samples {
     pub(super) fn new(file: SamplesFile) -> Self {
         let declaration = Declaration::of_samples(&file.calls, &file.queries);
-        let mut shapes = file.shapes.clone();
-        for (input, samples) in [(Input::Call, &file.calls), (Input::Query, &file.queries)] {
-            let samples = samples.iter().filter(|_| declaration.has_secrets());
-            let sampled = samples.filter_map(|it| Inspection::of(&declaration, input, it).shape);
-            shapes.extend(sampled.map(|it| it.digest(input)));
+        Self {
+            names: declaration.names() | &file.names,
+            declaration,
+            shapes: OnceLock::new(),
+            file,
         }
-        Self { names: declaration.names() | &file.names, declaration, shapes, file }
     }
 
-    /// Whether this input may be sent without a trial.
+    /// Whether this input has a known shape and no plain secret, so that it needs no trial.
     pub(crate) fn cover(&self, input: Input, json: &str) -> bool {
-        !self.declaration.has_secrets() || {
-            let dummies = Dummies { names: &self.names, are_formatted: false };
-            let Inspection { shape, exposed, .. } =
-                Inspection::with(&self.declaration, input, json, dummies);
-            exposed.is_empty() && shape.is_some_and(|it| self.shapes.contains(&it.digest(input)))
-        }
+        let dummies = Dummies { names: &self.names, are_formatted: false };
+        let Inspection { shape, exposed, .. } =
+            Inspection::with(&self.declaration, input, json, dummies);
+        exposed.is_empty() && shape.is_some_and(|it| self.shapes().contains(&it.digest(input)))
+    }
+
+    /// The samples of one kind of input.
+    pub(crate) fn of(&self, input: Input) -> &[String] {
+        if input == Input::Call { &self.file.calls } else { &self.file.queries }
+    }
+
+    fn shapes(&self) -> &BTreeSet<Digest> {
+        let sampled = |input| {
+            let shapes = self
+                .of(input)
+                .iter()
+                .filter_map(move |it| Inspection::of(&self.declaration, input, it).shape);
+            shapes.map(move |it| it.digest(input))
+        };
+        let all = [Input::Call, Input::Query].into_iter().flat_map(sampled);
+        self.shapes.get_or_init(|| all.chain(self.file.shapes.iter().copied()).collect())
     }
 
     /// The file of these samples, with the shape and the names of an input that has passed.

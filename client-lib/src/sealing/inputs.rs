@@ -91,9 +91,24 @@ impl Client {
             let prefixes = Vec::from_iter(envelopes.iter().map(|it| it.prefix.as_bytes()));
             let check =
                 |keyring: &Keyring| keyring.check_outgoing(Outgoing::Input(json), readers.as_ref());
-            self.with_secrets(&prefixes, called, check).await
+            self.encrypting(&prefixes, called, check).await
         })
         .await
+    }
+
+    /// Checks that no envelope of this input, which the caller has made earlier, is for a seal with an expelled recipient.
+    pub(crate) async fn check_envelopes(
+        &self,
+        json: &str,
+        called: Instant,
+    ) -> Result<(), ClientError> {
+        let envelopes = envelopes_in(json.as_bytes());
+        if envelopes.is_empty() || self.expelled(called).await?.expelled.is_empty() {
+            return Ok(());
+        }
+        self.confirm_list(called).await?;
+        let prefixes = Vec::from_iter(envelopes.iter().map(|it| it.prefix.as_bytes()));
+        self.encrypting(&prefixes, called, |_| Ok(())).await
     }
 
     /// Adds the plaintext of one sealed input to a proof: the only envelope that `is_meant` in the value of this key, or else in

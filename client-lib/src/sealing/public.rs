@@ -25,15 +25,11 @@ impl Client {
     /// Fails if this value is plain, and the home has a key but no public prefix for it.
     pub(super) fn check_public(&self, value: Outgoing<'_>) -> Result<(), ClientError> {
         let state = self.seal_state();
-        let check = || {
-            let of_home = state.public_prefixes.read();
+        let check = |must_read| {
+            let of_home = state.public_prefixes(must_read);
             let added = self.public_prefixes.iter().map(Vec::as_slice);
             value.check_public(of_home.iter().map(String::as_bytes).chain(added))
         };
-        if !state.has_key() || check().is_ok() {
-            return Ok(());
-        }
-        state.reload_public_prefixes();
-        Ok(check()?)
+        if state.has_key() { Ok(check(false).or_else(|_| check(true))?) } else { Ok(()) }
     }
 }

@@ -69,11 +69,10 @@ impl Client {
             if !state.has_key() {
                 state.reload_if_due();
             }
-            for examined in request.examined() {
-                let examined = Outgoing::Examined(&examined);
-                state.keyring.read().check_outgoing(examined, self.sealed_for())?;
-                self.check_public(examined)?;
-            }
+            let examined = request.examined();
+            let examined = || examined.iter().map(Outgoing::Examined);
+            examined()
+                .try_for_each(|it| state.keyring.read().check_outgoing(it, self.sealed_for()))?;
             let mut sealed = request.clone();
             self.seal_all(sealed.puts_mut(), !self.keeps_envelopes(), called).await?;
             let puts = sealed.puts_mut();
@@ -81,8 +80,8 @@ impl Client {
                 self.check_permission(&Vec::from_iter(puts.iter().map(|(key, _)| *key)), called)
                     .await?;
             }
-            puts.iter()
-                .try_for_each(|(key, value)| self.check_public(Outgoing::Put(key, value)))?;
+            let puts = puts.iter().map(|(key, value)| Outgoing::Put(key, value));
+            examined().chain(puts).try_for_each(|it| self.check_public(it))?;
             Ok(Cow::Owned(sealed))
         })
         .await

@@ -71,6 +71,8 @@ impl Client {
         // Wrapping has checked its envelopes. If their seal was renewed since, the caller could not help it.
         if has_readers && !is_unwrapped && !self.wraps() {
             self.check_input(json).await?;
+        } else if input == Input::Call && !self.wraps() && json.contains("\"sealed\"") {
+            Box::pin(self.check_envelopes(json, called)).await?;
         }
         // A caller who wraps has named its secret fields, and they may all be null.
         let lacks_envelope = is_unwrapped && self.policy.wrap.is_none();
@@ -91,7 +93,7 @@ impl Client {
         if samples.is_some_and(|it| {
             (Some(it.file.version), it.file.digest) == (version, digest)
                 && (!lacks_envelope || self.trusts_samples(&it))
-                && it.cover(input, json)
+                && self.lets_pass(&it, input, json)
         }) {
             return Ok(());
         }
@@ -115,7 +117,7 @@ impl Client {
                     }
                     None => Ok(()),
                 },
-                Found::Suspended(Some(samples)) if samples.cover(input, json) => Ok(()),
+                Found::Suspended(Some(samples)) if self.lets_pass(&samples, input, json) => Ok(()),
                 Found::Suspended(_) => Err(unsent(Failure::Suspended)),
                 Found::Unknown if listed.may_have_secrets().await? => Err(unsent(Failure::Unknown)),
                 Found::Unknown => Ok(()),
@@ -127,6 +129,14 @@ impl Client {
     /// Whether the client has ever seen this application's samples.
     pub(crate) fn knows_samples(&self, application: &str) -> bool {
         self.sample_memory().get(application).is_some()
+    }
+
+    /// Whether this input needs no trial. A home with an encryption key may have meant it for another application, so it also screens
+    /// for those without secret fields, as far as they have samples.
+    fn lets_pass(&self, samples: &Samples, input: Input, json: &str) -> bool {
+        let is_screened = samples.declaration.has_secrets()
+            || (self.has_encryption_key() && !samples.of(input).is_empty());
+        !is_screened || samples.cover(input, json)
     }
 
     /// Whether the samples can show that a call with named readers needs no envelope. An application without any secret field may
@@ -146,11 +156,13 @@ impl Client {
         else {
             return Err(Withheld::Unwrapped.into());
         };
-        match self.objection(&samples, parser, json).await? {
-            Some(why) => Err(why),
-            None if self.trusts_samples(&samples) => Ok(()),
-            None => Err(Withheld::Unwrapped.into()),
+        if self.trusts_samples(&samples) {
+            return self.objection(&samples, parser, json).await?.map_or(Ok(()), Err);
         }
+        Err(match Inspection::of(&samples.declaration, parser.input, json).exposed.first() {
+            Some(exposed) => ClientError::withheld(self.exposure(exposed)),
+            None => Withheld::Unwrapped.into(),
+        })
     }
 
     /// The reason why this input may hold a plain secret, if there is one.
@@ -160,7 +172,7 @@ impl Client {
         parser: &RemoteParser<'_>,
         json: &str,
     ) -> Result<Option<ClientError>, ClientError> {
-        if samples.cover(parser.input, json) {
+        if self.lets_pass(samples, parser.input, json) {
             return Ok(None);
         }
         let inspection = Inspection::of(&samples.declaration, parser.input, json);

@@ -85,6 +85,14 @@ fn a_mistyped_key_or_prefix_publishes_nothing_on_any_path() {
     sh(&cluster, &format!("client 0 put deals/8 {SECRET} --public; client 0 put notice open --public; client 0 put flag ''
         printf 'id,price\\n1,2\\n' >file.csv; client 0 import file.csv --prefix prices/; client 0 import file.csv --prefix other/ --public
         client 0 lock billing -- true; client 0 bench --clients 1 --duration 1s")).succeeds();
+    let settings = cluster.client_home(0).join("client.toml");
+    let text = std::fs::read_to_string(&settings).expect("our own file");
+    std::fs::write(&settings, text.replace("prices/", "rates/")).expect("our own file");
+    wait::until("the gateway to notice that a prefix is no longer public", || {
+        Some(post("prices/1", "12"))
+            .filter(|it| *it == 400)
+            .ok_or("it still writes there".to_owned())
+    });
     runtime.block_on(client.close());
     drop(running);
     assert_never_sent(&mut cluster, SECRET);
@@ -176,7 +184,13 @@ fn nobody_encrypts_for_an_expelled_organization_until_the_seal_is_renewed() {
         conclave --home guest sealed recipient >file; owner 0 sealed add deals/ file").succeeds();
     let put = || runtime.block_on(client.put(b"deals/1", SECRET.as_bytes())).map(drop);
     put().expect("Guest is a member");
+    let envelope = sh(&cluster, "client 1 sealed wrap deals/ --about 7 1").succeeds().json();
     sh(&cluster, "pass remove-organization Guest").succeeds();
+    for readers in ["", "--sealed-for acme --sealed-for Guest"] {
+        sh(&cluster, &format!("client 1 call auction '{envelope}' {readers}"))
+            .exits(3)
+            .says(&["was expelled"]);
+    }
     assert!(put().is_err_and(|it| it.to_string().contains("was expelled")));
     for command in ["put deals/2 1", "sealed wrap deals/ --about 7 1"] {
         sh(&cluster, &format!("client 1 {command}")).exits(3).says(&[
@@ -189,4 +203,35 @@ fn nobody_encrypts_for_an_expelled_organization_until_the_seal_is_renewed() {
     put().expect("the seal is renewed");
     runtime.block_on(client.close());
     assert_never_sent(&mut cluster, SECRET);
+}
+
+#[test]
+fn a_home_with_a_key_sends_no_secret_to_an_application_for_which_it_was_not_meant() {
+    let mut cluster = start(Setup::default());
+    let bank = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/modules/bank.wasm");
+    sh(
+        &cluster,
+        &format!(
+            r#"id=$(owner 0 propose deploy bank 1 --module '{bank}' --setup '{{"acme":9}}')
+        for voter in 1 2 3; do owner $voter approve $id --module '{bank}'; done
+        client 0 call bank '{{"transfer":{{"from":"acme","to":"globex","amount":1}}}}'"#
+        ),
+    )
+    .succeeds();
+    sh(&cluster, &format!(r#"client 0 call bank '{{"bid":{{"id":"7","rate":{SECRET}}}}}'"#))
+        .exits(4)
+        .says(&["nothing was sent", "`bid`"]);
+    assert_never_sent(&mut cluster, SECRET);
+}
+
+#[test]
+fn a_revoked_client_gets_no_key_and_a_home_without_one_no_decrypted_copy() {
+    let cluster = start(Setup::raft());
+    sh(&cluster, "join shop acme; owner 0 clients add shop/client.join --role reader; owner 0 sealed key --out shop
+        owner 0 clients remove $(cat shop.key); owner 0 sealed recipient --next >next").succeeds();
+    sh(&cluster, "owner 0 sealed key --out shop").exits(3).says(&["was revoked"]);
+    assert!(!cluster.scratch("shop/encryption-key.2").exists());
+    sh(&cluster, "client 1 put deals/1 1; client 2 export deals/ --decrypt --out deals.csv")
+        .exits(3)
+        .says(&["no encryption key"]);
 }

@@ -102,7 +102,7 @@ fn neither_a_typo_nor_a_doubled_prefix_moves_a_value_out_of_its_seal() {
     import("--prefix ''").succeeds();
     // The home remembers the old prefix, and must not refuse by it.
     sh("owner 0 clients remove $(cat desk.key); owner 0 clients add desk/client.join --role writer --prefix other/
-        conclave --home desk put other/7 public").succeeds();
+        conclave --home desk put other/7 public --public").succeeds();
     assert_never_sent(&mut cluster, "the-secret");
     super::sh(&cluster, "client 0 import one.csv --columns k,v --dry-run")
         .succeeds()

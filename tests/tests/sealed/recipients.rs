@@ -108,7 +108,7 @@ fn a_generation_cannot_drop_the_earlier_secrets() {
 #[test]
 fn each_mistake_gets_one_sentence_that_names_its_cause() {
     let cluster = start(Setup::raft());
-    cluster.conclave(0, &["put", "open/1", "plain"]).succeeds();
+    cluster.conclave(0, &["put", "open/1", "plain", "--public"]).succeeds();
     let file = recipient(&cluster, 2, &[]);
     let cut = save(&cluster, "cut", &fs::read_to_string(&file).expect("our own file")[..900]);
     let foreign = include_str!("../../vectors/disclosures/acme.recipient");

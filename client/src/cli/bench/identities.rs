@@ -151,11 +151,10 @@ impl Identities {
         };
         loop {
             let mut config = self.home.config.clone();
-            config.public_prefixes = vec![String::new()];
             config.session = self.directory.path().join(index.to_string());
             let (genesis, cluster) = (self.home.genesis.clone(), self.home.cluster);
             let home = ClientHome { config, genesis, cluster, key: self.key(index), entry: None };
-            let client = connect(home)?.with_timeout(self.admin.timeout());
+            let client = connect(home)?.with_timeout(self.admin.timeout()).with_public_prefix("");
             if reached_by(&client).await? >= replicas {
                 return Ok(client);
             }
