@@ -3,19 +3,11 @@
 use conclave_application::Forms;
 use conclave_client_lib::client::Client;
 use conclave_client_lib::secret_fields::Declaration;
-use conclave_config::ExitCode;
 use conclave_consensus::execution::applications::{Advice, Inquiry};
 use conclave_consensus::execution::governance::{Deploy, Overview};
 use conclave_module::Module;
 
 use crate::cli::output::Failure;
-
-/// The refusal of a vote for an upgrade that has these effects on fields.
-pub(super) fn refusal(effects: &str) -> Failure {
-    let why =
-        format!("no vote was cast, since {effects}; add --accept-field-changes if you mean that");
-    Failure::new(ExitCode::Refused, why)
-}
 
 /// The effects of a deployment on secret fields. Without a `module`, the replicas' programs have the code.
 pub(super) async fn of(

@@ -18,9 +18,9 @@ use std::ops::ControlFlow;
 use std::time::UNIX_EPOCH;
 use tokio::runtime::Handle;
 
+use super::ask;
 use super::table_trial::{Findings, Row, TableTrial};
 use super::written::Written;
-use super::{ask, field_changes};
 use crate::cli::common::run_blocking;
 use crate::cli::output::Failure;
 
@@ -44,16 +44,16 @@ pub(super) async fn rehearse(
     overview: &Overview,
     deploy: &Deploy,
     module: Option<Module>,
-    may_erase_fields: bool,
-) -> Result<Vec<String>, Failure> {
-    let (advice, warnings) = match module {
-        Some(module) => run(client, overview, deploy.clone(), module, may_erase_fields).await?,
-        None => (client.advice(&Inquiry::Rehearse(deploy.clone())).await, Vec::new()),
+) -> Result<Findings, Failure> {
+    let (advice, findings) = match module {
+        Some(module) => run(client, overview, deploy.clone(), module).await?,
+        None => (client.advice(&Inquiry::Rehearse(deploy.clone())).await, Findings::default()),
     };
     let Advice::Rehearsed(result) = advice else {
-        return Ok(vec!["the deployment could not be tried before the vote".to_owned()]);
+        let warnings = vec!["the deployment could not be tried before the vote".to_owned()];
+        return Ok(Findings { erased: None, warnings });
     };
-    result.map(|()| warnings).map_err(|(reason, words)| {
+    result.map(|()| findings).map_err(|(reason, words)| {
         let message = format!(
             "no vote was cast, since the deployment would fail: {}",
             reason_with(&reason, words.as_deref())
@@ -67,21 +67,20 @@ async fn run(
     overview: &Overview,
     deploy: Deploy,
     module: Module,
-    may_erase_fields: bool,
-) -> Result<(Advice, Vec<String>), Failure> {
+) -> Result<(Advice, Findings), Failure> {
     let listed = ask::send(client, &Operation::ListApplications).await?;
     let Reply::Applications(mut deployments) = listed.reply else { return Err(ask::unexpected()) };
     let known = deployments.0.remove(&deploy.application);
     let previous = known.as_ref().and_then(|it| it.version);
     // The cluster denies this with better words than the module would.
     if previous >= Some(deploy.version) {
-        return Ok((Advice::Rehearsed(Ok(())), Vec::new()));
+        return Ok((Advice::Rehearsed(Ok(())), Findings::default()));
     }
     if module.has_events()
         && let refusal @ Advice::Rehearsed(Err(_)) =
             client.advice(&Inquiry::CheckEvents(deploy.clone())).await
     {
-        return Ok((refusal, Vec::new()));
+        return Ok((refusal, Findings::default()));
     }
     let environment = environment(overview, &deploy, listed.height.next().0);
     let rows = RemoteRows::new(client, overview, known.map(|_| deploy.application));
@@ -100,10 +99,10 @@ async fn run(
             (reason, words)
         });
         if rows.is_incomplete.get() {
-            return Ok((Advice::None, Vec::new()));
+            return Ok((Advice::None, Findings::default()));
         }
         if result.is_err() || rows.application.is_none() {
-            return Ok((Advice::Rehearsed(result), Vec::new()));
+            return Ok((Advice::Rehearsed(result), Findings::default()));
         }
         let (written, environment) = (Written { rows: &rows, writes: &run.writes }, Environment { fuel: CHECK_FUEL, ..environment });
         let try_tables = |batch: &[Row]| {
@@ -115,11 +114,9 @@ async fn run(
             let advice = if why.contains("missing field") { "give a new field #[serde(default)], or " } else { "" };
             Failure::new(ExitCode::Refused, format!("no vote was cast, since the module would fail on the stored rows: {why} ({advice}add --force if later calls migrate them)"))
         })?;
-        if let Some(erased) = erased.as_ref().filter(|_| !may_erase_fields) {
-            return Err(field_changes::refusal(&printable(erased)));
-        }
-        let warnings = erased.iter().chain(&warnings).map(|it| printable(it)).chain(check(&module, &written, environment));
-        Ok((Advice::Rehearsed(result), warnings.collect()))
+        let warnings = warnings.iter().map(|it| printable(it)).chain(check(&module, &written, environment));
+        let findings = Findings { erased: erased.as_deref().map(printable), warnings: warnings.collect() };
+        Ok((Advice::Rehearsed(result), findings))
     })
     .await
 }

@@ -150,13 +150,19 @@ async fn check(
     if module.is_none() {
         warnings.extend(deploying::require_code(client, overview, (deploy, digest)).await?);
     }
-    let changes = field_changes::of(client, overview, deploy, module.as_ref()).await?;
-    if !force {
-        warnings
-            .extend(rehearsal::rehearse(client, overview, deploy, module, field_changes).await?);
+    let mut changes = field_changes::of(client, overview, deploy, module.as_ref()).await?;
+    if !(force && field_changes) {
+        let rehearsed = rehearsal::rehearse(client, overview, deploy, module).await;
+        let found = if force { rehearsed.unwrap_or_default() } else { rehearsed? };
+        changes.extend(found.erased);
+        warnings.extend(found.warnings.into_iter().filter(|_| !force));
     }
     if !field_changes && !changes.is_empty() {
-        return Err(field_changes::refusal(&changes.join(", and ")));
+        let why = format!(
+            "no vote was cast, since {}; add --accept-field-changes if you mean that",
+            changes.join(", and ")
+        );
+        return Err(Failure::new(ExitCode::Refused, why));
     }
     warnings.extend(changes);
     Ok(warnings)
