@@ -4,7 +4,7 @@ use conclave_client::cli::for_demo::Cluster;
 use conclave_client::cli::output::Failure;
 use serde_json::Value;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::commands::owner;
 use super::data::SHIPMENT;
@@ -28,8 +28,8 @@ impl Story {
             .await?;
         for id in [SELLER, PARTNER] {
             for file in ["client.toml", "key"] {
-                let (from, to) =
-                    (self.directory.join(format!("client{id}")), self.directory.join(client(id)));
+                let [from, to] =
+                    [format!("client{id}"), client(id)].map(|it| PathBuf::from(self.path(&it)));
                 let copied =
                     fs::create_dir_all(&to).and_then(|()| fs::copy(from.join(file), to.join(file)));
                 copied.map_err(|error| wrong(format!("cannot make {}: {error}", to.display())))?;
