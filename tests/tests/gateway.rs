@@ -54,6 +54,8 @@ fn a_repeated_call_pays_once_and_writes_have_receipts() {
         let refused = one.ask(route, &["-H", "Idempotency-Key: café", "-d", PAY], 400);
         assert!(refused["message"].to_string().contains("printable ASCII"), "{refused}");
     }
+    let misnamed = ["-H", "X-Idempotency-Key: order 7", "-d", PAY];
+    assert!(one.ask(CALL, &misnamed, 400).to_string().contains("it is called"));
     let keyed = ["-H", "Idempotency-Key: order 8", "-d", r#"{"key":"YSBi"}"#];
     assert!(one.ask("/v3/kv/put", &keyed, 400)["message"].to_string().contains("Idempotency-Key"));
     assert!(one.ask("/v3/lock/unlock", &keyed, 400).to_string().contains("Idempotency-Key"));

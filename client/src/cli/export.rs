@@ -42,7 +42,7 @@ pub(crate) struct Export {
     with_leased: bool,
     /// Writes a sheet even if the fields of several keys do not fit into its columns
     #[arg(long)]
-    allow_incomplete: bool,
+    accept_incomplete: bool,
     #[command(flatten)]
     past: PastOptions,
     #[command(flatten)]
@@ -52,7 +52,7 @@ pub(crate) struct Export {
 impl Export {
     pub(crate) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
         let mut destination =
-            Destination::new(&self.out, self.layout)?.allowing_incomplete(self.allow_incomplete);
+            Destination::new(&self.out, self.layout)?.allowing_incomplete(self.accept_incomplete);
         destination.options.with_leased = self.with_leased;
         let (summary, when) = match self.past.needing(self.at)? {
             Some(at) => self.past_state(common, &destination, at).await?,

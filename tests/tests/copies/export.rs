@@ -43,6 +43,8 @@ fn a_sheet_has_one_revision_and_a_failed_export_keeps_the_old_file() {
 fn only_an_export_that_asks_for_it_is_decrypted_and_import_does_not_publish_it() {
     let cluster = sealed::start(Setup::default());
     sh(&cluster, SECRETS).succeeds();
+    // That key is not one of a recipient.
+    sealed::hand_out(&cluster, 2);
     for layout in ["csv", "jsonl"] {
         for (client, option, is_open) in [(0, "", false), (2, DECRYPT, false), (1, DECRYPT, true)] {
             let exported = sh(
@@ -150,9 +152,9 @@ fn a_wide_row_spoils_only_itself_and_several_fail_the_sheet() {
     sh(&cluster, r#"client 0 put t/1 '{"refund":31415}'"#).succeeds();
     check("");
     wide("t/2");
-    sh(&cluster, "client 0 export t/ --out t.csv").exits(1).says(&["--allow-incomplete"]);
+    sh(&cluster, "client 0 export t/ --out t.csv").exits(1).says(&["--accept-incomplete"]);
     assert!(!cluster.scratch("t.csv").exists());
-    check("--allow-incomplete");
+    check("--accept-incomplete");
 }
 
 #[test]

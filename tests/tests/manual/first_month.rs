@@ -273,11 +273,13 @@ impl Month {
             next.workstation(owner).run(&format!("{approve} --state exchange/state"));
         }
         // The tutorial has written this key into the new cluster too.
-        next.workstation(3).attempt(recover).exits(1).says(&[
-            "left out 1",
-            "Harbor/shipment/7",
-            "--allow-partial",
-        ]);
+        for _ in ["the first run", "a retry"] {
+            next.workstation(3).attempt(recover).exits(1).says(&[
+                "left out 1",
+                "Harbor/shipment/7",
+                "--accept-incomplete",
+            ]);
+        }
         next.workstation(0)
             .attempt("conclave --home owner propose recover exchange/state")
             .exits(4)

@@ -43,6 +43,13 @@ impl Destination {
     /// Writes the copy, and then what its reader should know. `source` has decrypted it, if anything has.
     pub(crate) async fn write(&self, spool: Spool, source: Option<&Source>) -> Result<(), Failure> {
         let decryption = source.map_or_else(Decryption::default, |it| it.decryption.clone());
+        let is_keyless =
+            decryption.decrypt && source.is_some_and(|it| !it.client.has_encryption_key());
+        if is_keyless && spool.has_sealed_rows() {
+            return Err(Failure::invalid(
+                "this home has no encryption key, so nothing can be decrypted; have its owner run `conclave sealed key --out HOME`, or leave out --decrypt",
+            ));
+        }
         let (remarks, leased) = (spool.remarks(&decryption), spool.leased);
         match &self.file {
             Some(file) => replace(file, spool, decryption.decrypt).await?,

@@ -152,7 +152,7 @@ impl Spool {
             let spoils_several = sheet.settle().map_err(|it| self.options.failed(&it))?;
             if spoils_several && !self.options.allows_incomplete {
                 return Err(Failure::new(ExitCode::Error, format!(
-                    "the fields of several keys do not fit into {COLUMNS_MAX} columns; export fewer keys or a .jsonl file, or leave those fields in the column value with --allow-incomplete"
+                    "the fields of several keys do not fit into {COLUMNS_MAX} columns; export fewer keys or a .jsonl file, or leave those fields in the column value with --accept-incomplete"
                 )));
             }
             Ok(self)
@@ -179,6 +179,11 @@ impl Spool {
             .filter(|(_, count)| *count > 0)
             .map(|(what, count)| format!("{what}: {}", thousands(count)))
             .collect()
+    }
+
+    /// Whether a value or an input has stayed sealed.
+    pub(crate) fn has_sealed_rows(&self) -> bool {
+        [Flaw::SealedValue, Flaw::SealedInput].iter().any(|it| self.flaws.contains_key(it))
     }
 
     /// The number of rows that lack something of their value.

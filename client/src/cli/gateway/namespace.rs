@@ -65,8 +65,8 @@ fn missed_seal(namespace: &[u8], seals: &Seals) -> Option<String> {
         let stored = [namespace, &key].concat();
         seals.over(&stored).is_none().then(|| {
             format!(
-                "a key such as {} would be stored as {}, outside the sealed prefix {:?}, where every organization can read its \
-                 value; correct the last character of --namespace, or if your programs use no such keys, give --sealed-for or \
+                "a key such as {} would be stored as {}, outside the sealed prefix {:?}, where its value is not \
+                 encrypted; correct the last character of --namespace, or if your programs use no such keys, give --sealed-for or \
                  --accept-namespace",
                 shown(&key),
                 shown(&stored),

@@ -5,18 +5,21 @@ use conclave_client_lib::GovernError;
 use conclave_client_lib::client::Client;
 use conclave_client_lib::sealing::Generation;
 use conclave_client_lib::text::shown;
+use conclave_config::files::write_whole;
 use conclave_config::{ExitCode, shell_word};
 use conclave_consensus::execution::governance::{
     Denial, Motion, Operation, Overview, RecoveryPart, Reply,
 };
 use conclave_crypto::envelope::Envelope;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
+use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::ask;
 use super::state_file::{StateDigests, StateFile};
 use crate::cli::common::{Common, closing, run_blocking};
-use crate::cli::output::{Failure, Format, print, print_json, warn};
+use crate::cli::output::{Failure, Format, note, print, print_json, warn};
 
 /// The most keys that the message about left-out rows names.
 const NAMED_MAX: usize = 10;
@@ -31,14 +34,16 @@ pub(in crate::cli) struct Recover {
     file: PathBuf,
     /// Succeeds even if keys are left out, such as those that exist already
     #[arg(long)]
-    allow_partial: bool,
+    accept_incomplete: bool,
 }
 
 /// The fate of a file's rows.
-#[derive(Default)]
+#[derive(Default, Serialize, Deserialize)]
 struct Tally {
     /// Rows that an earlier command has submitted.
+    #[serde(skip)]
     earlier: usize,
+    #[serde(skip)]
     written: usize,
     left_out: usize,
     /// The first keys that were left out.
@@ -54,7 +59,8 @@ impl Recover {
         let Tally { earlier, written, left_out, named } =
             closing(&client, self.submit(&client, &digests, common)).await?;
         let keys = digests.keys;
-        let words = match (earlier, written + left_out) {
+        let words = match (earlier, keys.saturating_sub(earlier as _)) {
+            (_, 0) if left_out > 0 => "this file was submitted before\n".to_owned(),
             (_, 0) => "already done: this file has been recovered\n".to_owned(),
             (0, _) => format!("recovered {written} of {keys} keys\n"),
             _ => format!("recovered {written} of {keys} keys; {earlier} were submitted before\n"),
@@ -65,13 +71,18 @@ impl Recover {
             )?,
             Format::Simple | Format::Table => print(words.as_bytes())?,
         }
+        if earlier > 0 && left_out == 0 {
+            note(
+                "if another owner has submitted keys, only its command has said whether any of them were left out",
+            );
+        }
         if left_out > 0 {
             let gap = format!(
                 "left out {left_out} of the keys, which exist already, belong to a deployed application, or are plain under a seal, such as {}",
                 named.join(", ")
             );
-            if !self.allow_partial {
-                let advice = "all others are written, so compare these with the file; --allow-partial accepts that";
+            if !self.accept_incomplete {
+                let advice = "all others are written, so compare these with the file; --accept-incomplete accepts that";
                 return Err(Failure::new(ExitCode::Error, format!("{gap}; {advice}")));
             }
             warn(&gap);
@@ -88,7 +99,12 @@ impl Recover {
         let overview = ask::overview(client).await?;
         ask::require_version(&overview, &Operation::Recover(RecoveryPart::default()))?;
         require_seals(client, digests, &self.file).await?;
-        let (mut file, mut tally) = (StateFile::open(&self.file)?, Tally::default());
+        // The cluster reports a key that it leaves out only once, so the home keeps that for a second run.
+        let record = common.home()?.config.directories()[0]
+            .join(format!("left-out-{}.json", digests.parts[0]));
+        let recorded = fs::read(&record).ok().and_then(|it| serde_json::from_slice(&it).ok());
+        let (mut file, mut tally): (_, Tally) =
+            (StateFile::open(&self.file)?, recorded.unwrap_or_default());
         let changed =
             || Failure::invalid(format!("{} changed while it was read", self.file.display()));
         let mut due = digests.parts[0];
@@ -101,7 +117,16 @@ impl Recover {
             }
             match client.govern(&Operation::Recover(part.clone())).await.map(|it| it.reply) {
                 Ok(Reply::Recovered { left_out, .. }) => {
+                    if digest == digests.parts[0] {
+                        // Another vote has restarted the recovery, or this is its first run.
+                        tally = Tally::default();
+                        drop(fs::remove_file(&record));
+                    }
                     tally.add(&part, &left_out);
+                    if !left_out.is_empty() {
+                        write_whole(&record, json!(tally).to_string().as_bytes())
+                            .map_err(|error| Failure::file("write", &record, &error))?;
+                    }
                     let Tally { written, left_out, .. } = tally;
                     common.has_done(format!(
                         "keys recovered so far: {written}, and left out: {left_out}"

@@ -69,7 +69,7 @@ pub(crate) struct Mirror {
     allow_unverified_server: bool,
     /// Goes on past a full block, which may not list all keys whose lease ended in it
     #[arg(long, requires = "history")]
-    allow_incomplete: bool,
+    accept_incomplete: bool,
     /// Reads all keys or changes again, also if the ledger went back
     #[arg(long)]
     reload: bool,
@@ -157,7 +157,7 @@ impl Mirror {
                 self.reload,
             )
             .await?;
-            historian.allows_incomplete = self.allow_incomplete;
+            historian.allows_incomplete = self.accept_incomplete;
             // A reload that is interrupted goes on where it was.
             (attempts.has_started, self.reload) = (true, false);
             let height = historian.catch_up().await?;

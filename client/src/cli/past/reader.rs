@@ -289,7 +289,7 @@ async fn last_before(
 /// Refuses a history with a full block in which leases have ended, unless the user allows it.
 pub(crate) fn check_complete(full_blocks: &[Sequence], is_allowed: bool) -> Result<(), Failure> {
     let Some(height) = full_blocks.first().filter(|_| !is_allowed) else { return Ok(()) };
-    let why = format!("{}, or accept that with --allow-incomplete", full_block_warning(*height));
+    let why = format!("{}, or accept that with --accept-incomplete", full_block_warning(*height));
     Err(Failure::new(ExitCode::Error, why))
 }
 
@@ -340,6 +340,9 @@ mod tests {
     fn a_history_that_may_lack_deletes_needs_the_users_consent() {
         assert!(check_complete(&[], false).is_ok() && check_complete(&[Sequence(7)], true).is_ok());
         let refusal = check_complete(&[Sequence(7)], false).unwrap_err().message;
-        assert!(refusal.contains("block 7") && refusal.contains("--allow-incomplete"), "{refusal}");
+        assert!(
+            refusal.contains("block 7") && refusal.contains("--accept-incomplete"),
+            "{refusal}"
+        );
     }
 }

@@ -37,7 +37,7 @@ pub(super) struct Period {
     observer: Option<u16>,
     /// Accepts a full block, which may not list all keys whose lease ended in it, and a sheet that lacks columns for several keys
     #[arg(long)]
-    allow_incomplete: bool,
+    accept_incomplete: bool,
     #[command(flatten)]
     past: PastOptions,
     #[command(flatten)]
@@ -68,11 +68,11 @@ impl Period {
         let keys = if self.prefix { KeyRange::prefix(key) } else { KeyRange::key(key) };
         let destination =
             self.out.as_ref().map(|it| Destination::new(it, self.layout)).transpose()?;
-        let destination = destination.map(|it| it.allowing_incomplete(self.allow_incomplete));
+        let destination = destination.map(|it| it.allowing_incomplete(self.accept_incomplete));
         let is_json = common.format(Format::Table) == Format::Json;
         let read =
             self.past.read(common, self.observer, &self.decryption, async |reader, source| {
-                reader.allows_incomplete = self.allow_incomplete;
+                reader.allows_incomplete = self.accept_incomplete;
                 let selection = reader.period(keys, self.since, self.until).await?;
                 let Some(destination) = &destination else {
                     return print(reader, &selection, limit, source, is_json).await;

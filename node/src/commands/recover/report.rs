@@ -49,7 +49,10 @@ impl Report<'_> {
         writeln!(out)?;
         self.print_blocks(out)?;
         match self.doubt() {
-            None => writeln!(out, "Certain: the result has every write that was acknowledged.")?,
+            None => writeln!(
+                out,
+                "Certain: the result has every write that was acknowledged, unless these homes are backups."
+            )?,
             Some(doubt) => writeln!(out, "Acknowledged writes may be missing: {doubt}.")?,
         }
         if self.intact_journals() >= self.quorums().quorum() {

@@ -99,6 +99,14 @@ impl Api {
         if receipt != Wanted::None && is_dry_run {
             return Err(Cause::Malformed.because("a dry run has no receipt"));
         }
+        // Ignoring it would let a retry pay again.
+        let is_misnamed = |name: &&str| name.contains("idempoten") && *name != "idempotency-key";
+        if let Some(name) = head.headers.keys().map(|it| it.as_str()).find(is_misnamed)
+            && !head.headers.contains_key("idempotency-key")
+        {
+            return Err(Cause::Malformed
+                .because(format!("the header {name} is unknown; it is called Idempotency-Key")));
+        }
         let mut keys = head.headers.get_all("idempotency-key").iter();
         let key = keys.next().map(|key| String::from_utf8_lossy(key.as_bytes()).into_owned());
         if keys.next().is_some() {

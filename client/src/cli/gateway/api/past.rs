@@ -48,7 +48,7 @@ impl Asked {
             query.literal("since", When::parse)?,
             query.literal("until", When::parse)?,
         );
-        Ok(Self { allows_incomplete: query.flag("allow_incomplete")?, ..Self::new(query, span)? })
+        Ok(Self { allows_incomplete: query.flag("accept_incomplete")?, ..Self::new(query, span)? })
     }
 
     fn new(query: &mut Parameters<'_>, span: Span) -> Result<Self, Problem> {
@@ -108,8 +108,9 @@ impl Api {
             next = page.next;
             let lines = Line::of(page.changes, !is_row, Opener::Values(&self.client)).await?;
             // A program must not take an envelope for the value.
-            for line in
-                lines.iter().filter(|it| is_one_value && it.inputs.protection == Protection::Unreadable)
+            for line in lines
+                .iter()
+                .filter(|it| is_one_value && it.inputs.protection == Protection::Unreadable)
             {
                 self.client.open(&line.entry.key, &line.entry.value).await?;
             }
