@@ -4,7 +4,7 @@
 use conclave_config::genesis::text::render;
 use conclave_config::home::client_config::{ClientConfig, ClientHome};
 use conclave_config::home::node_config::{LogFormat, NodeConfig, NodeHome};
-use conclave_config::home::{InitOptions, Owner, init};
+use conclave_config::home::{InitOptions, Owner, init, init_with_new_owner};
 use conclave_config::{Addresses, ConfigError, ExitCode};
 use conclave_consensus::common::membership::{
     ClientEntry, Genesis, Limits, Member, Membership, Role,
@@ -301,7 +301,7 @@ fn init_node(directory: &Path, journal: Option<&str>) -> Result<Owner, ConfigErr
         home: directory.join("home"),
         http_address: None,
     };
-    init(&options, |new| {
+    init_with_new_owner(&options, &Default::default(), |new| {
         assert_eq!(std::fs::read_dir(new.data).unwrap().count(), 0, "a new journal begins empty");
         std::fs::write(new.data.join("journal"), journal.unwrap_or("half")).unwrap();
         assert!(journal.is_some(), "the crash of this test");

@@ -4,7 +4,7 @@
 
 use conclave_config::home::client_config::ClientHome;
 use conclave_config::home::node_config::NodeHome;
-use conclave_config::home::{InitOptions, NewReplica, Owner, init};
+use conclave_config::home::{InitOptions, NewReplica, Owner, init_with_new_owner};
 use conclave_config::testnet::{Testnet, TestnetOptions, testnet};
 use conclave_config::{ConfigError, ExitCode, Protocol, genesis};
 use conclave_consensus::common::membership::Role;
@@ -229,13 +229,13 @@ fn rejoin(directory: &Path, whose: &str) -> InitOptions {
 fn a_replica_joins_with_a_key_of_its_own() {
     let directory = tempfile::tempdir().unwrap();
     let options = rejoin(directory.path(), "node1");
-    let owner = init(&options, no_journal).unwrap();
+    let owner = init_with_new_owner(&options, &Default::default(), no_journal).unwrap();
     let home = NodeHome::load(&options.home).unwrap();
     assert_eq!(owner, Owner::Replica(home.member.clone()));
     assert_eq!(home.member.id.0, 1);
     assert!(home.config.data.is_dir());
     assert_eq!(home.config.http_address, Some("127.0.0.1:27112".parse().unwrap()));
-    let error = init(&options, no_journal).unwrap_err();
+    let error = init_with_new_owner(&options, &Default::default(), no_journal).unwrap_err();
     assert!(error.to_string().contains("a home is never overwritten"), "{error}");
     assert_eq!(error.exit_code(), ExitCode::InvalidInput);
 }
@@ -245,7 +245,7 @@ fn a_client_joins_with_a_key_of_its_own() {
     let directory = tempfile::tempdir().unwrap();
     let options = rejoin(directory.path(), "client1");
     assert_eq!(
-        init(&options, no_journal).unwrap(),
+        init_with_new_owner(&options, &Default::default(), no_journal).unwrap(),
         Owner::Client { organization: "globex".to_owned() }
     );
     assert_eq!(ClientHome::load(&options.home).unwrap().entry.unwrap().organization, "globex");
@@ -258,7 +258,7 @@ fn a_home_can_be_made_in_a_directory_that_holds_its_key() {
     fs::create_dir(&options.home).unwrap();
     fs::rename(&options.key, options.home.join("key")).unwrap();
     options.key = options.home.join("key");
-    init(&options, no_journal).unwrap();
+    init_with_new_owner(&options, &Default::default(), no_journal).unwrap();
     // The key lies inside, so the home may move.
     let moved = directory.path().join("moved");
     fs::rename(&options.home, &moved).unwrap();
@@ -272,7 +272,7 @@ fn a_key_that_the_genesis_does_not_know_is_refused_with_what_to_do() {
     options.key = directory.path().join("stranger");
     let key = SecretKey::generate();
     key.write_pem(&options.key).unwrap();
-    let error = init(&options, no_journal).unwrap_err();
+    let error = init_with_new_owner(&options, &Default::default(), no_journal).unwrap_err();
     assert!(
         error
             .to_string()
@@ -287,9 +287,9 @@ fn a_key_that_the_genesis_does_not_know_is_refused_with_what_to_do() {
 fn a_second_init_of_a_home_is_refused_while_the_first_runs() {
     let directory = tempfile::tempdir().unwrap();
     let options = rejoin(directory.path(), "node1");
-    init(&options, |replica| {
+    init_with_new_owner(&options, &Default::default(), |replica| {
         fs::write(replica.data.join("journal"), "").unwrap();
-        let second = init(&options, no_journal).unwrap_err();
+        let second = init_with_new_owner(&options, &Default::default(), no_journal).unwrap_err();
         assert!(second.to_string().contains("is being made by another `init`"), "{second}");
         assert!(replica.data.join("journal").exists());
         Ok::<(), ConfigError>(())
@@ -301,10 +301,10 @@ fn a_second_init_of_a_home_is_refused_while_the_first_runs() {
 fn a_home_whose_journal_failed_can_be_made_again() {
     let directory = tempfile::tempdir().unwrap();
     let options = rejoin(directory.path(), "node1");
-    let error = init(&options, |replica| {
+    let error = init_with_new_owner(&options, &Default::default(), |replica| {
         fs::write(replica.data.join("half"), "").unwrap();
         Err(ConfigError::Option("the disk is full".to_owned()))
     });
     assert_eq!(error.unwrap_err().to_string(), "the disk is full");
-    init(&options, no_journal).unwrap();
+    init_with_new_owner(&options, &Default::default(), no_journal).unwrap();
 }

@@ -102,7 +102,7 @@ fn a_replica_that_cannot_rejoin_gets_a_new_journal_only_in_a_new_cluster() {
     assert!(error.to_string().contains("--new-cluster"), "{error}");
     assert_eq!(error.exit_code(), ExitCode::InvalidInput);
     assert!(!directory.path().join("node0").exists(), "a refused init made a home");
-    init("node0", " --new-cluster").unwrap();
+    init("node0", " --new-cluster --make-owner").unwrap();
     init("client0", "").unwrap();
 }
 

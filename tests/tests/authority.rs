@@ -152,8 +152,9 @@ fn a_configuration_voids_an_upgrade_and_a_second_reservation_closes_the_events()
 fn a_cluster_with_seals_switches_to_version_5_under_load() {
     let mut cluster =
         crate::sealed::start(Setup { version: ClusterVersion::FOURTH, ..Setup::default() });
-    let load = Workload::start(cluster.client_home(1), "load", 2);
     let sh = |script: &str| sh(&cluster, script);
+    sh("owner 1 sealed key --out net/client1 --public load/").succeeds();
+    let load = Workload::start(cluster.client_home(1), "load", 2);
     sh("client 0 put deals/1 one --sealed-for globex; join desk acme; owner 2 sealed recipient --next").succeeds().says(&["send this file", "consent 5"]);
     let add = || sh("owner 0 clients add desk/client.join --role writer --prefix acme/ --no-calls");
     add().exits(4).says(&["consent 5"]);

@@ -71,12 +71,14 @@ fn a_script_pays_once_and_tells_an_unknown_outcome_from_a_call_that_was_not_sent
     }
 
     cluster.nodes[2..].iter_mut().for_each(|node| node.kill());
-    // The first attempt inherits a session, and the second cannot open one.
-    for expected in ["outcome_unknown", "unavailable"] {
-        assert_eq!(
-            kind(sh(&cluster, &format!("{PAY} --idempotency-key b --timeout 3s"))),
-            expected
-        );
+    // Without screening, the first attempt is sent in an inherited session, and the second cannot open one. A screened call is not
+    // sent before a quorum has named the application's version.
+    let unscreened = "--public-input";
+    for (option, expected) in
+        [(unscreened, "outcome_unknown"), (unscreened, "unavailable"), ("", "unavailable")]
+    {
+        let attempt = format!("{PAY} --idempotency-key b --timeout 3s {option}");
+        assert_eq!(kind(sh(&cluster, &attempt)), expected);
     }
     assert_eq!(kind(sh(&cluster, "client 0 del k --prefix -w json --timeout 1s")), "unfinished");
     cluster.nodes[2..].iter_mut().for_each(|node| node.start());

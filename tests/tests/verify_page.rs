@@ -208,7 +208,7 @@ fn the_page_agrees_with_the_command_on_demands() {
 /// Makes each kind of proof about the document `deed`, whose SHA-256 is `$hash`.
 const PROOFS: &str = r#"yes deed | head -c 300000 >deed || true; echo other >other; hash=$(sha256sum <deed | cut -c-64)
     call='{"register":[{"number":7,"buyer":"globex","amount":1,"due_ms":4102444800000,"document":"'$hash'"}]}'
-    owner 0 sealed create deals/; owner 0 sealed key --out net/client0
+    owner 0 sealed create deals/; owner 0 sealed key --out net/client0 --public ''
     client 0 put d $hash --receipt write; client 0 get d --receipt read; client 0 get d --proof value; client 0 get e --proof absent || true
     client 0 receipt endorse write --out endorsed
     printf 'value("d") = "1"\n\nput e %s\n' $hash | client 0 txn --receipt otherwise || true

@@ -245,7 +245,7 @@ fn a_replica_is_backed_up_repaired_and_copied_through_pipes() {
 
     shell(&net, "node repair pack --home @/node3 | tar -xC @").succeeds();
     assert!(!net.path("replica3/key").exists());
-    net.node("recover @/replica3 --out @/state").succeeds();
+    net.node("recover @/replica3 --out @/state --accept-loss").succeeds();
     assert!(fs::read_to_string(net.path("state")).unwrap().contains("hello"));
 
     net.node("repair set-ledger-aside --home @/node3").succeeds();

@@ -53,5 +53,5 @@ const DECRYPT: &str = "--decrypt --only-seal deals/";
 
 /// Writes a sealed value, a sealed input, and a plaintext that its writer has made up.
 const SECRETS: &str = r#"client 0 put deals/1 '{"price":31415926}'
-    client 0 put open/1 "{\"bid\":$(client 0 sealed wrap deals/ --about 1 27182818)}"
-    client 0 put open/2 '{"bid":{"$opened":5}}'"#;
+    client 0 put open/1 "{\"bid\":$(client 0 sealed wrap deals/ --about 1 27182818)}" --public
+    client 0 put open/2 '{"bid":{"$opened":5}}' --public"#;

@@ -76,7 +76,7 @@ fn write_rows(cluster: &Cluster) -> i64 {
     };
     let lines = Vec::from_iter((0..ROWS).map(&mut line));
     std::fs::write(cluster.scratch("rows.jsonl"), lines.join("\n")).expect("our own directory");
-    sh(cluster, "client 1 import rows.jsonl").succeeds();
+    sh(cluster, "client 1 import rows.jsonl --public").succeeds();
     sum
 }
 

@@ -92,7 +92,7 @@ fn each_load_notices_its_fault(world: &World, loads: &Loads) {
 fn each_other_check_notices_its_fault(world: &mut World) {
     let (harbor, server) = (world.organization(HARBOR), &world.members[HARBOR].server);
 
-    harbor.command(&format!("put $ORG/mistyped {SEALED_MARKER}")).succeeds();
+    harbor.command(&format!("put $ORG/mistyped {SEALED_MARKER} --public")).succeeds();
     server.run(&format!("echo panicked at {SEALED_MARKER} >>replica.log"));
     let leaks = checks::markers(world);
     fails(leaks.clone(), "replica/data/");
