@@ -55,7 +55,7 @@ fn one_of_two_bids_is_disclosed_and_an_unwrapped_one_is_not_sent() {
     let written = disclose(0, "--by initech").succeeds().json();
     let row = sh("client 0 get invoices/inv/rows/acme/7 --proof row --disclose --by initech >/dev/null; cat row").succeeds().json();
     let (open, close) = ("[".repeat(1_500), "]".repeat(1_500));
-    let deep = sh(&format!("{{ client 0 put deep '[{winning},{open}{close}]'; client 0 get deep --proof deep --disclose; }} >/dev/null; cat deep"))
+    let deep = sh(&format!("{{ client 0 put deep '[{winning},{open}{close}]' --public; client 0 get deep --proof deep --disclose; }} >/dev/null; cat deep"))
         .succeeds().says(&["by \"initech\" about \"acme/7\""]).json();
     let with = |file: &Value, field: &str, value: Value| {
         let mut altered = file.clone();
