@@ -34,11 +34,12 @@ mod state;
 
 pub use block::{Block, BlockRequest, Signer};
 pub use conclave_consensus::clients::client::header_claims::Mark;
+pub use conclave_consensus::execution::past::Moment;
 pub use conclave_consensus::execution::past::{Page as PastPage, Selection};
 pub use endorsing::{Comparison, Endorsement};
 pub use history::{Change, EarlierLives, Gap, History, HistoryCursor, HistoryOptions};
 pub use keys::{Child, Children};
-pub use moments::{Located, Moment};
+pub use moments::Located;
 pub use receipts::{FetchedReceipt, ReceiptVersion};
 pub use state::Unanchored;
 

@@ -6,6 +6,7 @@ use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::common::types::{Sequence, Timestamp};
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::kv::Transaction;
+use conclave_consensus::execution::past::Moment;
 use std::collections::BTreeSet;
 use std::time::Instant;
 
@@ -13,18 +14,6 @@ use super::asking::{NoReply, ask_past};
 use super::{BrowseError, Browser, Mark};
 use crate::client::{Client, Committed};
 use crate::error::ClientError;
-
-/// A point between two blocks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Moment {
-    /// After all writes that have been acknowledged.
-    Now,
-    /// After the block at this height.
-    After(Sequence),
-    /// After all blocks that are earlier than this time.
-    Before(Timestamp),
-}
 
 /// The blocks around a [`Moment`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -11,3 +11,5 @@ pub(crate) mod shell;
 #[cfg(not(target_arch = "wasm32"))]
 pub mod streams;
 pub mod terminal;
+#[cfg(feature = "cli")]
+pub mod when;

@@ -12,7 +12,7 @@ use conclave_crypto::Digest;
 use conclave_crypto::envelope::Envelope;
 use serde_json::{Map, Value, json};
 
-use super::when::Zone;
+use super::Zone;
 use crate::cli::common::sealed_values;
 use crate::cli::copies::provenance::Written;
 use crate::cli::copies::source::{Inputs, Source};

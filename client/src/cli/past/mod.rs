@@ -4,13 +4,12 @@ mod copying;
 mod line;
 mod reader;
 mod spooled_text;
-mod when;
 
+pub(crate) use conclave_config::program::when::{When, Zone};
 pub(crate) use copying::{Lines, copy, spooled};
 pub(crate) use line::{Line, Opener};
 pub(crate) use reader::{Reader, check_complete, full_block_warning};
 pub(crate) use spooled_text::SpooledText;
-pub(crate) use when::{When, Zone};
 
 use clap::Args;
 

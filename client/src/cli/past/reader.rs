@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
-use super::when::{When, Zone};
+use super::{When, Zone};
 use crate::cli::common::archive_option::ArchiveSource;
 use crate::cli::common::run_blocking;
 use crate::cli::output::Failure;
@@ -327,7 +327,7 @@ fn locate_in(archive: &mut Archive, moment: Moment) -> Result<Located, ArchiveEr
             ));
         }
         Moment::After(height) => height,
-        Moment::Now | _ => archive.claimed_height()?.unwrap_or(archive.first_block()),
+        Moment::Now => archive.claimed_height()?.unwrap_or(archive.first_block()),
     };
     Ok(Located::new(height, Some(archive.header(height)?.timestamp), None))
 }

@@ -12,4 +12,4 @@ mod selection;
 pub use change::{Cause, Change, Changed, Origin, Place, changes_in};
 pub use index::{Index, Step};
 pub use latest::Latest;
-pub use selection::{Cursor, Page, Selection};
+pub use selection::{Cursor, Moment, Page, Selection};

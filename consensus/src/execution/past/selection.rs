@@ -1,12 +1,23 @@
 //! What a reader asks of the past, and the pages in which it gets that.
 
 use super::{Change, Place};
-use crate::common::types::Sequence;
+use crate::common::types::{Sequence, Timestamp};
 use crate::execution::kv::call::KeyRange;
 use crate::execution::sessions::RequestPosition;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use std::fmt;
+
+/// A point between two blocks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Moment {
+    /// After all writes that have been acknowledged.
+    Now,
+    /// After the block at this height.
+    After(Sequence),
+    /// After all blocks that are earlier than this time.
+    Before(Timestamp),
+}
 
 /// A list of changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,23 +1,24 @@
 //! Dates, times and blocks, as users write them.
 
-use conclave_client_lib::browse::Moment;
-use conclave_client_lib::text::shown;
-use conclave_config::date;
+use super::terminal::in_quotes;
+use crate::{ConfigError, date};
 use conclave_consensus::common::types::{Sequence, Timestamp};
+use conclave_consensus::execution::past::Moment;
 use jiff::civil::{Date, DateTime};
 use jiff::tz::{AmbiguousOffset, TimeZone};
 use std::fmt;
-
-use crate::cli::output::Failure;
 
 const SPELLINGS: &str =
     "write a day as 2026-12-31, a time as 2026-12-31T17:00, a block as block:N, or now";
 
 /// A day, a time or a block. Each is a span that has a start and an end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum When {
+pub enum When {
+    /// The present, or the end of an archive.
     Now,
+    /// The block at this height.
     Block(Sequence),
+    /// A day in the reader's zone.
     Day(Date),
     /// A time in the reader's zone.
     Local(DateTime),
@@ -27,10 +28,14 @@ pub(crate) enum When {
 
 /// The zone in which dates are read and times are shown.
 #[derive(Clone, Debug)]
-pub(crate) struct Zone(TimeZone);
+pub struct Zone(TimeZone);
 
 impl When {
-    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+    /// Reads what a user has typed.
+    ///
+    /// # Errors
+    /// With the right spelling, if the text could mean several things or nothing.
+    pub fn parse(text: &str) -> Result<Self, String> {
         let text = text.trim().to_ascii_uppercase();
         if text == "NOW" {
             return Ok(Self::Now);
@@ -54,7 +59,10 @@ impl When {
     }
 
     /// The moment after all that belongs to it.
-    pub(crate) fn end(self, zone: &Zone) -> Result<Moment, Failure> {
+    ///
+    /// # Errors
+    /// If the zone's clocks skip or repeat that time, or it is too far away.
+    pub fn end(self, zone: &Zone) -> Result<Moment, ConfigError> {
         Ok(match self {
             Self::Now => Moment::Now,
             Self::Block(height) => Moment::After(height),
@@ -67,7 +75,10 @@ impl When {
     }
 
     /// The moment before all that belongs to it.
-    pub(crate) fn start(self, zone: &Zone) -> Result<Moment, Failure> {
+    ///
+    /// # Errors
+    /// As [`Self::end`].
+    pub fn start(self, zone: &Zone) -> Result<Moment, ConfigError> {
         Ok(match self {
             Self::Now => Moment::Now,
             Self::Block(height) => Moment::After(height.minus(1)),
@@ -102,18 +113,23 @@ impl Default for Zone {
 }
 
 impl Zone {
-    pub(crate) fn parse(name: &str) -> Result<Self, String> {
+    /// The zone with this name in the IANA database.
+    ///
+    /// # Errors
+    /// If there is none.
+    pub fn parse(name: &str) -> Result<Self, String> {
         let found = TimeZone::get(name.trim()).ok().filter(|it| !it.is_unknown());
         found.map(Self).ok_or_else(|| {
             format!(
                 "{} is no time zone; name one such as Europe/Berlin, America/New_York or UTC",
-                shown(name, 60)
+                in_quotes('\'', name, 60)
             )
         })
     }
 
     /// A ledger's time in RFC 3339, with this zone's offset.
-    pub(crate) fn show(&self, time: Timestamp) -> String {
+    #[must_use]
+    pub fn show(&self, time: Timestamp) -> String {
         let instant =
             i64::try_from(time.0).ok().and_then(|it| jiff::Timestamp::from_millisecond(it).ok());
         match instant.map(|it| (it, self.0.to_offset(it))) {
@@ -124,7 +140,7 @@ impl Zone {
         }
     }
 
-    fn instant(&self, time: DateTime) -> Result<jiff::Timestamp, Failure> {
+    fn instant(&self, time: DateTime) -> Result<jiff::Timestamp, ConfigError> {
         let (found, name) =
             (self.0.to_ambiguous_timestamp(time), self.0.iana_name().unwrap_or("UTC"));
         let spelled = |offset: jiff::tz::Offset| {
@@ -137,10 +153,10 @@ impl Zone {
             AmbiguousOffset::Unambiguous { .. } => {
                 found.unambiguous().map_err(|_| out_of_range(When::Local(time)))
             }
-            AmbiguousOffset::Gap { .. } => Err(Failure::invalid(format!(
+            AmbiguousOffset::Gap { .. } => Err(ConfigError::Option(format!(
                 "{time} does not occur in {name}, whose clocks skip it"
             ))),
-            AmbiguousOffset::Fold { before, after } => Err(Failure::invalid(format!(
+            AmbiguousOffset::Fold { before, after } => Err(ConfigError::Option(format!(
                 "{time} occurs twice in {name}; write {} or {}",
                 spelled(before),
                 spelled(after)
@@ -157,8 +173,8 @@ fn before(millisecond: i64) -> Moment {
     Moment::Before(Timestamp(millisecond.try_into().unwrap_or(0)))
 }
 
-fn out_of_range(when: When) -> Failure {
-    Failure::invalid(format!("{when} is too far away; `now` stands for the present"))
+fn out_of_range(when: When) -> ConfigError {
+    ConfigError::Option(format!("{when} is too far away; `now` stands for the present"))
 }
 
 /// The advice for a day in another country's spelling.
@@ -206,7 +222,7 @@ mod tests {
         let span = When::parse(text).and_then(|when| {
             let zone = Zone::parse(zone)?;
             let [start, end] = [when.start(&zone), when.end(&zone)]
-                .map(|it| it.map(shown).map_err(|it| it.message));
+                .map(|it| it.map(shown).map_err(|it| it.to_string()));
             Ok(format!("{} {}", start?, end?))
         });
         span.unwrap_or_else(|why| why)
