@@ -2,6 +2,7 @@
 
 use conclave_config::ExitCode;
 use conclave_config::archive::Location;
+use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::snapshot_file::SnapshotError;
 use conclave_consensus::execution::storage::StorageError;
 use std::fmt::Display;
@@ -28,18 +29,22 @@ pub enum Cause {
     Denied,
     /// The store has no space.
     Full,
+    /// An object is in a storage class from which it cannot be read.
+    Cold,
     /// There is no archive at this place, as when a disk is not mounted.
     NoMarker,
     /// The archive is of another cluster, or of a later release.
     Foreign,
     /// An object is missing, cut, altered or forged.
     Damaged,
-    /// The archive has other blocks than the ledger, a bookmark or a pin.
+    /// The archive has other blocks than the ledger, an earlier check or a pin.
     Fork,
     /// The ledger or the archive does not have the blocks that are needed.
     Gap,
     /// The blocks are from before cluster version 3, and have no anchors.
     Unanchored,
+    /// A file of this machine cannot be read or written.
+    File,
     /// The replica's own ledger cannot be read.
     Ledger,
     /// The process is stopping.
@@ -55,12 +60,14 @@ impl Cause {
             Self::Unreachable => "unreachable",
             Self::Denied => "denied",
             Self::Full => "full",
+            Self::Cold => "cold",
             Self::NoMarker => "no_marker",
             Self::Foreign => "foreign",
             Self::Damaged => "damaged",
             Self::Fork => "fork",
             Self::Gap => "gap",
             Self::Unanchored => "unanchored",
+            Self::File => "file",
             Self::Ledger => "ledger",
             Self::Stopped => "stopped",
         }
@@ -95,7 +102,7 @@ impl ArchiveError {
         match self.cause {
             Cause::Settings | Cause::NoMarker | Cause::Foreign => ExitCode::InvalidInput,
             Cause::Unreachable => ExitCode::Unreachable,
-            Cause::Denied | Cause::Full => ExitCode::Io,
+            Cause::Denied | Cause::Full | Cause::Cold | Cause::File => ExitCode::Io,
             Cause::Stopped => ExitCode::Interrupted,
             Cause::Damaged | Cause::Fork | Cause::Gap | Cause::Unanchored | Cause::Ledger => {
                 ExitCode::Error
@@ -109,6 +116,17 @@ impl ArchiveError {
 
     pub(crate) fn missing(object: &str) -> Self {
         Cause::Damaged.because(format!("{object} is missing"))
+    }
+
+    pub(crate) fn other_history(object: &str, height: Sequence, source: &str) -> Self {
+        Cause::Fork.because(format!(
+            "{object} is of another history: its block {height} is not that of {source}"
+        ))
+    }
+
+    /// The same failure, with the way on.
+    pub(crate) fn advising(self, advice: impl Display) -> Self {
+        Self { message: format!("{}; {advice}", self.message), ..self }
     }
 
     /// The failure of reading the snapshot with this name, which may be that of the store below it.

@@ -75,30 +75,47 @@ impl Marker {
     }
 }
 
-/// The first block that this store has of the cluster; `None` if it has none. If only the marker is lost, this writes it again.
-///
-/// # Errors
-/// If the place has another archive.
-pub fn resume(store: &Store, cluster: Digest) -> Result<Option<Sequence>, ArchiveError> {
-    let marker = Marker::read_if_present(store, &cluster)?;
-    let folders = store.folders(BLOCKS)?;
-    let Some(lowest) = folders.iter().filter_map(|it| height_in(it, "")).min() else {
-        return Ok(None);
-    };
-    if let Some(marker) = marker {
-        return Ok(Some(marker.first_block));
-    }
-    let listed = store.list(&layout::folder(lowest), "0")?;
-    let Some(first) = listed.iter().filter_map(|(name, _)| height_in(name, SEGMENT_ENDING)).min()
-    else {
-        return Ok(None);
-    };
-    let start = store.get_start(&layout::segment(first), HEAD_BYTES as u64)?;
-    Head::decode(&start.unwrap_or_default(), &cluster, first)?;
-    Marker::write(store, cluster, first).map(Some)
+/// What a place has of a cluster's archive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Found {
+    /// No block.
+    Nothing,
+    /// An archive that begins with this block.
+    Archive(Sequence),
+    /// Blocks from this one on, but no marker. That is the oldest object, so older blocks may be lost with it.
+    Unmarked(Sequence),
 }
 
-/// Begins an archive with this block, where [`resume`] has found none. Returns its first block, which is another if a second
+/// Looks at a place, and writes nothing.
+///
+/// # Errors
+/// If it has another archive.
+pub fn find(store: &Store, cluster: Digest) -> Result<Found, ArchiveError> {
+    let marker = Marker::read_if_present(store, &cluster)?;
+    let mut folders =
+        Vec::from_iter(store.folders(BLOCKS)?.iter().filter_map(|it| height_in(it, "")));
+    folders.sort_unstable();
+    // A cleaning job leaves empty folders.
+    let lowest_in = |folder| {
+        let listed = store.list(&layout::folder(folder), "0")?;
+        Ok::<_, ArchiveError>(
+            listed.iter().filter_map(|(name, _)| height_in(name, SEGMENT_ENDING)).min(),
+        )
+    };
+    let Some(first) =
+        folders.iter().copied().map(lowest_in).find_map(Result::transpose).transpose()?
+    else {
+        return Ok(Found::Nothing);
+    };
+    if let Some(marker) = marker {
+        return Ok(Found::Archive(marker.first_block));
+    }
+    let start = store.get_start(&layout::segment(first), HEAD_BYTES as u64)?;
+    Head::decode(&start.unwrap_or_default(), &cluster, first)?;
+    Ok(Found::Unmarked(first))
+}
+
+/// Begins an archive with this block, where [`find`] has found none or no marker. Returns its first block, which is another if a second
 /// writer was quicker.
 ///
 /// # Errors

@@ -1,20 +1,18 @@
 //! Reads the rows of a range of keys after any archived block, and its changes in a period.
 
 use crate::error::{ArchiveError, Cause};
+use crate::origins::Rows;
 use crate::reading::{Archive, Listed};
-use crate::segment::ProvenSegment;
+use crate::states::Step;
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::message::BlockHeader;
 use conclave_consensus::common::types::{Sequence, Timestamp};
 use conclave_consensus::execution::kv::Row;
 use conclave_consensus::execution::kv::call::KeyRange;
-use conclave_consensus::execution::past::{
-    Change, Changed, Latest, Page, Place, Selection, changes_in,
-};
+use conclave_consensus::execution::past::{Change, Changed, Latest, Page, Place, Selection};
 use conclave_consensus::execution::snapshot_file::{self, Part};
-use conclave_consensus::execution::storage::{StorageError, Table};
+use conclave_consensus::execution::storage::Table;
 use conclave_crypto::Digest;
-use std::convert::Infallible;
 use std::io::BufReader;
 
 /// The most memory for the keys that have changed since the snapshot.
@@ -73,9 +71,11 @@ impl Archive {
             ))
         };
         match (before, after) {
-            (Some(before), None) => {
-                Err(beyond("ends", &before, "the replicas have the later blocks"))
-            }
+            (Some(before), None) => Err(beyond(
+                "ends",
+                &before,
+                "`now` stands for its end, and the replicas have any later blocks",
+            )),
             (None, Some(after)) if after.height > Sequence(1) => {
                 Err(beyond("begins", &after, "an earlier archive may have that"))
             }
@@ -87,7 +87,7 @@ impl Archive {
     }
 
     /// Passes all pages of a selection to `sink`, until that returns false. Rows are proven only once this has succeeded, and
-    /// those that no block has changed since the snapshot have no origin.
+    /// those that are older than the archive's first block have no origin.
     ///
     /// # Errors
     /// If the archive lacks a block or a state that the selection needs, or one of them is not proven.
@@ -128,18 +128,7 @@ impl Archive {
         at: Sequence,
         pager: &mut Pager<'_>,
     ) -> Result<(), ArchiveError> {
-        let first = self.first_block();
-        let mut usable = self.snapshots()?;
-        usable.retain(|it| it.height.next() >= first);
-        let snapshot = usable.iter().copied().rfind(|it| it.height <= at);
-        if snapshot.is_none() && first > Sequence(1) {
-            let advice =
-                usable.first().map(|it| format!("; it has the keys from block:{} on", it.height));
-            return Err(Cause::Gap.because(format!(
-                "the archive begins with block {first}, and has no snapshot from there up to block {at}{}",
-                advice.unwrap_or_default()
-            )));
-        }
+        let snapshot = self.snapshot_below(at)?;
         let (base, mut latest) = (snapshot.map_or(Sequence(0), |it| it.height), Latest::default());
         let parent = self.scan(genesis, keys, (base.next(), at), &mut |changed| {
             latest.push(changed);
@@ -149,12 +138,18 @@ impl Archive {
                 ))
             })
         })?;
-        if let Some(listed) = snapshot {
-            let parent = parent.map_or_else(|| self.header(at).map(|it| it.hash()), Ok)?;
-            self.merge(genesis, (listed, parent), keys, &mut latest, pager)?;
-        }
-        latest.finish(&mut |change| pager.push(change));
-        Ok(())
+        let Some(listed) = snapshot else {
+            latest.finish(&mut |change| pager.push(change));
+            return Ok(());
+        };
+        let parent = parent.map_or_else(|| self.header(at).map(|it| it.hash()), Ok)?;
+        let mut rows = Rows::new(self.first_block())?;
+        self.merge(genesis, (listed, parent), keys, &mut latest, &mut rows)?;
+        latest.finish(&mut |change| rows.push(&change));
+        rows.finish(self, genesis, &mut |change| {
+            pager.push(change);
+            pager.check()
+        })
     }
 
     /// Reads the snapshot of the block with this hash.
@@ -164,7 +159,7 @@ impl Archive {
         (listed, hash): (Listed, Digest),
         keys: &KeyRange,
         latest: &mut Latest,
-        pager: &mut Pager<'_>,
+        rows: &mut Rows,
     ) -> Result<(), ArchiveError> {
         let (name, bytes) = self.snapshot(listed);
         let (input, secret) =
@@ -178,13 +173,9 @@ impl Archive {
                 if let Part::Row(Table::Store, key, row) = part
                     && keys.contains(key)
                 {
-                    latest.merge(key, &Row::parse(row)?, &mut |change| pager.push(change));
+                    latest.merge(key, &Row::parse(row)?, &mut |change| rows.push(&change));
                 }
-                pager.check().map_err(|it| StorageError {
-                    operation: "read",
-                    location: name.clone(),
-                    reason: it.to_string(),
-                })
+                Ok(())
             },
         );
         if read.map_err(|error| ArchiveError::of_snapshot(&name, error))?.target.header.hash()
@@ -206,36 +197,13 @@ impl Archive {
         (first, last): (Sequence, Sequence),
         sink: &mut dyn FnMut(Changed) -> Result<(), ArchiveError>,
     ) -> Result<Option<Digest>, ArchiveError> {
-        let (mut next, mut parent, mut hash) = (first, None, None);
-        while next <= last {
-            let segment =
-                if hash.is_some() { self.segment(next)? } else { self.segment_with(next)? };
-            segment.check_parent(hash)?;
-            for block in
-                segment.blocks().iter().filter(|it| (next..=last).contains(&it.header.height))
-            {
-                parent.get_or_insert(block.header.parent);
-                for mut changed in changes_in(block, keys, |_| true) {
-                    changed
-                        .changes
-                        .iter_mut()
-                        .for_each(|change| attribute(change, &segment, genesis));
-                    sink(changed)?;
-                }
-            }
-            (next, hash) = (segment.last().height.next(), Some(segment.last().hash()));
-        }
+        let mut parent = None;
+        self.steps((first.minus(1), last), |Step { block, segment, .. }| {
+            parent.get_or_insert(block.header.parent);
+            segment.changes(block, keys, genesis).try_for_each(&mut *sink)
+        })??;
         Ok(parent)
     }
-}
-
-fn attribute(change: &mut Change, segment: &ProvenSegment, genesis: &Genesis) {
-    let Ok(()) = change.attribute::<Infallible>(&segment.events, |client| {
-        let founding = || {
-            genesis.clients.iter().find(|it| it.key == *client).map(|it| it.organization.clone())
-        };
-        Ok(segment.state.organization(client).or_else(founding))
-    });
 }
 
 impl Pager<'_> {

@@ -13,6 +13,7 @@ use conclave_consensus::common::message::{Change, EpochEnd};
 use conclave_consensus::common::types::{Epoch, Sequence};
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::common::wire::{self, FRAME_BYTES_MAX};
+use conclave_crypto::Digest;
 use serde::{Deserialize, Serialize};
 use std::io::BufRead;
 
@@ -23,6 +24,8 @@ pub struct Archive {
     /// The members and the version, as far as the ends of epochs have been read.
     members: EpochChain,
     version: ClusterVersion,
+    /// The hash of the last block of each epoch that has ended.
+    pub(crate) ends: Vec<Digest>,
 }
 
 /// A segment or a snapshot, as a listing shows it.
@@ -35,6 +38,22 @@ pub struct Listed {
     pub bytes: u64,
 }
 
+impl Listed {
+    /// Checks that a snapshot with the state at this height is what its name says.
+    ///
+    /// # Errors
+    /// If the store has given it another name.
+    pub fn check_height(&self, height: Sequence) -> Result<(), ArchiveError> {
+        let other = || {
+            ArchiveError::damaged(
+                &layout::snapshot(self.height),
+                format!("it has the state of block {height}"),
+            )
+        };
+        (height == self.height).then_some(()).ok_or_else(other)
+    }
+}
+
 impl Archive {
     /// Reads the marker and the ends of all epochs.
     ///
@@ -44,7 +63,8 @@ impl Archive {
         let marker = Marker::read(&store, &genesis.cluster())?;
         let members =
             EpochChain::new(genesis).map_err(|error| Cause::Settings.because(error.to_string()))?;
-        let mut archive = Self { store, marker, members, version: ClusterVersion::FIRST };
+        let mut archive =
+            Self { store, marker, members, version: ClusterVersion::FIRST, ends: Vec::new() };
         while archive.follow_end()? {}
         Ok(archive)
     }
@@ -79,6 +99,7 @@ impl Archive {
         self.members
             .extend(EpochLink::from(&end))
             .map_err(|why| ArchiveError::damaged(&name, why))?;
+        self.ends.push(end.header.hash());
         if let Some(Change::Version(switch)) = &end.batch.change {
             self.version = switch.version;
         }
@@ -200,7 +221,52 @@ impl Archive {
                 );
             }
         }
-        segment.prove(&self.members)
+        let segment = segment.prove(&self.members)?;
+        // Former members could sign another end, which would let them sign later blocks.
+        for header in segment.blocks().iter().map(|it| &it.header) {
+            let end = usize::try_from(header.epoch.0).ok().and_then(|it| self.ends.get(it));
+            if header.next_epoch != header.epoch && end.is_some_and(|it| *it != header.hash()) {
+                return Err(ArchiveError::other_history(
+                    &layout::epoch_end(header.epoch),
+                    header.height,
+                    &name,
+                ));
+            }
+        }
+        Ok(segment)
+    }
+
+    /// Checks that the ends of epochs have these hashes, as far as it has them. `source` says where the hashes are from.
+    pub(crate) fn check_ends(&self, known: &[Digest], source: &str) -> Result<(), ArchiveError> {
+        let Some(epoch) = self.ends.iter().zip(known).position(|(own, known)| own != known) else {
+            return Ok(());
+        };
+        let name = layout::epoch_end(Epoch(epoch as u64));
+        Err(Cause::Fork
+            .because(format!("{name} is of another history: it is not that of {source}")))
+    }
+
+    /// Checks that its block at this height has this hash. `source` says where the hash is from.
+    ///
+    /// # Errors
+    /// If it has another block at that height, or none.
+    pub fn check_block(
+        &mut self,
+        height: Sequence,
+        hash: Digest,
+        source: &str,
+    ) -> Result<(), ArchiveError> {
+        let segment = self.segment_with(height).map_err(|error| {
+            if error.cause() == Cause::Gap {
+                Cause::Gap.because(format!("{error} of {source}"))
+            } else {
+                error
+            }
+        })?;
+        if segment.block(height).is_some_and(|it| it.header.hash() == hash) {
+            return Ok(());
+        }
+        Err(ArchiveError::other_history(&segment.name(), height, source))
     }
 
     /// Reads and proves the segment that has this block.

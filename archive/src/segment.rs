@@ -6,10 +6,10 @@
 
 use crate::error::{ArchiveError, Cause};
 use crate::layout::{self, FORMAT, folder_end, with_checksum, without_checksum};
-use conclave_consensus::clients::receipt::HEADERS_MAX;
+use conclave_consensus::clients::receipt::{HEADERS_MAX, ran_as_client};
 use conclave_consensus::common::epoch_chain::EpochChain;
 use conclave_consensus::common::message::{BlockHeader, CheckpointCertificate};
-use conclave_consensus::common::types::Sequence;
+use conclave_consensus::common::types::{ClientId, Sequence};
 use conclave_consensus::common::wire::{self, FRAME_BYTES_MAX, WireError};
 use conclave_consensus::execution::anchors::{Anchor, INTERVAL};
 use conclave_consensus::execution::governance::EventPrefixes;
@@ -18,6 +18,7 @@ use conclave_consensus::execution::staging::TransferTarget;
 use conclave_consensus::execution::state_proof::{ProvenState, RowName, RowProof, StateProof};
 use conclave_crypto::Digest;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 const MAGIC: [u8; 17] = *b"conclave segment\n";
 
@@ -25,7 +26,11 @@ const MAGIC: [u8; 17] = *b"conclave segment\n";
 pub(crate) const BLOCKS_BYTES: usize = if cfg!(test) { 8 << 10 } else { 16 << 20 };
 
 /// The most rows of clients and applications, and their most bytes.
-pub(crate) const ROWS_MAX: (usize, usize) = (4096, 4 << 20);
+pub(crate) const ROWS_MAX: (usize, usize) = (4096, 12 << 20);
+
+/// A segment with at most this many signers has the rows of all its clients, and only one large block makes it have more. So many rows
+/// of 5 KiB also fit into the 4 MiB that release 0.8 has allowed.
+pub(crate) const SIGNERS_MAX: usize = if cfg!(test) { 3 } else { 768 };
 
 /// The longest content: the blocks, and 32 MiB for the headers and rows.
 const CONTENT_BYTES_MAX: usize = BLOCKS_BYTES + BLOCK_BYTES_MAX + (32 << 20);
@@ -224,6 +229,7 @@ impl Segment {
         }
         check_chain(blocks.iter().map(|it| &it.header)).map_err(damaged)?;
         let state = proof.verify(members, first.height, last).map_err(damaged)?;
+        check_authors(&blocks, &state).map_err(damaged)?;
         let events = proof.events.verify_event_prefixes(state.header());
         let events =
             events.map_err(|_| damaged("its prefixes of events are not proven".to_owned()))?;
@@ -258,6 +264,29 @@ fn check_chain<'a>(headers: impl Iterator<Item = &'a BlockHeader> + Clone) -> Re
         Some((parent, _)) => {
             Err(format!("block {} is not the parent of the next one", parent.height))
         }
+        None => Ok(()),
+    }
+}
+
+/// The keys that have signed a block's requests, in order.
+pub(crate) fn signers(block: &StoredBlock) -> impl Iterator<Item = ClientId> {
+    block.batch.requests.iter().map(|it| it.key().client)
+}
+
+/// No hash covers the list of rows, so the blocks have to say which ones a store must not remove.
+fn check_authors(blocks: &[StoredBlock], state: &ProvenState) -> Result<(), String> {
+    let mut unnamed: BTreeSet<_> = blocks.iter().flat_map(signers).collect();
+    if unnamed.len() > SIGNERS_MAX {
+        return Ok(());
+    }
+    unnamed.retain(|it| state.organization(it).is_none());
+    let lacks_author = |block: &&StoredBlock| {
+        block.batch.requests.iter().zip(&block.results).any(|(request, result)| {
+            unnamed.contains(&request.key().client) && ran_as_client(request, &result.outcome)
+        })
+    };
+    match blocks.iter().find(lacks_author) {
+        Some(block) => Err(format!("it lacks an author of block {}", block.header.height)),
         None => Ok(()),
     }
 }
@@ -366,5 +395,14 @@ impl Segment {
     /// The same blocks under another segment's checkpoint.
     pub(crate) fn with_proof_of(self, other: Self) -> Self {
         Self { proof: other.proof, ..self }
+    }
+
+    /// Its object without one of its rows, as a store could make it.
+    pub(crate) fn without_row(mut self, draw: usize) -> Vec<u8> {
+        self.proof.rows.remove(draw % self.proof.rows.len());
+        let mut content = Content::default();
+        self.blocks.iter().for_each(|block| content.push(block));
+        let (first, last) = (&self.blocks[0], &self.blocks[self.blocks.len() - 1]);
+        content.finish(first.header.height, &last.header, &self.proof)
     }
 }

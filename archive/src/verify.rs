@@ -1,30 +1,40 @@
 //! Checks a whole archive, or what is new in it, and executes nothing.
-//!
-//! A store can drop its newest objects, and what is left is still a valid archive. Former members can even sign another end for it. Only
-//! knowledge from elsewhere rules that out: a bookmark, a pin, or the age of the last block.
 
 use crate::error::{ArchiveError, Cause};
-use crate::layout::{self, MARKER, folder_start};
+use crate::layout::{self, folder_start};
+use crate::memory::{LAST_CHECK, Memory, Seen};
 use crate::reading::{Archive, Listed};
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::message::BlockHeader;
-use conclave_consensus::common::types::{Epoch, Sequence, Timestamp};
+use conclave_consensus::common::types::{Sequence, Timestamp};
 use conclave_consensus::execution::snapshot_file;
 use conclave_crypto::digest::{Digest, Hasher};
 use serde::{Deserialize, Serialize};
 use std::io::{self, BufRead, BufReader, Read};
 
-/// What an earlier check has proven.
+const BOOKMARK: &str = "the bookmark";
+
+/// What an earlier check has proven, so that the next one need not read it again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
 pub struct Bookmark {
-    cluster: Digest,
-    first_block: Sequence,
-    /// The epoch up to which the ends were there.
-    epoch: Epoch,
-    /// The newest snapshot that was compared with its block.
-    snapshot: Option<Listed>,
+    /// The bounds of the archive.
+    #[serde(flatten)]
+    pub seen: Seen,
+    /// The snapshots that were compared with their blocks, the oldest first.
+    #[serde(default)]
+    snapshots: Vec<Listed>,
     folders: Vec<Folder>,
+}
+
+/// What a check knows of an archive from elsewhere.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Known<'a> {
+    /// What this user's last check has seen.
+    pub memory: Option<&'a Memory>,
+    /// What need not be read again.
+    pub bookmark: Option<&'a Bookmark>,
+    /// Headers that the archive has to have.
+    pub pins: &'a [BlockHeader],
 }
 
 /// The segments of one folder, up to a block.
@@ -60,63 +70,51 @@ pub struct Verified {
     pub bookmark: Bookmark,
 }
 
-/// Checks every segment and snapshot above the bookmark, that the older segments are still listed, and that the archive has these
-/// headers. `progress` gets the part of the blocks, and then of each snapshot, that is done, and their total.
+/// Checks every segment and snapshot above the bookmark, that the older segments are still listed, and that the archive has all that
+/// is known of it. `progress` gets the part of the blocks, and then of each snapshot, that is done, and their total.
 ///
 /// # Errors
 /// The first object that is missing, damaged or of another history.
 pub fn verify(
     archive: &mut Archive,
     genesis: &Genesis,
-    bookmark: Option<&Bookmark>,
-    pins: &[BlockHeader],
+    Known { memory, bookmark, pins }: Known<'_>,
     progress: &dyn Fn(u64, u64),
 ) -> Result<Verified, ArchiveError> {
-    let (cluster, first_block) = (genesis.cluster(), archive.first_block());
-    if let Some(known) = bookmark {
-        known.check_start(archive)?;
+    let (first_block, snapshots) = (archive.first_block(), archive.snapshots()?);
+    if let Some(other) = bookmark.map(|it| it.seen.cluster).filter(|it| *it != genesis.cluster()) {
+        return Err(Cause::Foreign.because(format!("the bookmark belongs to cluster {other}")));
     }
-    let (snapshots, claimed) =
-        (archive.snapshots()?, archive.claimed_height()?.unwrap_or_default());
-    let known = bookmark.map_or(&[][..], |it| &it.folders);
-    let below = known.last().map_or(first_block.minus(1), |it| it.height);
-    let show = |height: Sequence| {
-        progress(height.0.saturating_sub(below.0), claimed.0.saturating_sub(below.0))
-    };
-    let mut walk =
-        Walk { archive, next: first_block, folders: Vec::new(), blocks: 0, bytes: 0, show: &show };
-    for start in walk.archive.folders()? {
-        let index = known.binary_search_by_key(&start, |it| folder_start(it.height));
-        walk.folder(start, index.ok().map(|it| &known[it]))?;
+    let Walked { folders, blocks, bytes } = walk(archive, bookmark, progress)?;
+    let last = folders.last().map(|it| (it.height, it.hash));
+    // The walk has compared the bookmark's blocks.
+    let mut proven = last;
+    if let Some(Bookmark { seen, .. }) = bookmark {
+        seen.check_start(archive, &snapshots, BOOKMARK)?;
+        seen.check_end(archive, BOOKMARK, seen.last_block)?;
+        proven = seen.last_block;
     }
-    let Walk { next, folders, blocks, bytes, .. } = walk;
-    if next <= below {
-        let why = format!(
-            "{} is missing, although the bookmark has block {below}",
-            layout::segment(next)
-        );
-        return Err(Cause::Damaged.because(why));
-    }
+    memory.map_or(Ok(()), |memory| {
+        memory.demand(|seen| {
+            seen.check_start(archive, &snapshots, LAST_CHECK)?;
+            seen.check_end(archive, LAST_CHECK, proven)
+        })
+    })?;
     let last = *folders.last().ok_or_else(|| Cause::Gap.because("the archive has no block yet"))?;
-    pins.iter().try_for_each(|pin| archive.check_header(pin, "the pin"))?;
-    let (checked, snapshot) =
-        (bookmark.and_then(|it| it.snapshot), snapshots.last().map(|it| it.height));
-    if let Some(lost) = checked.filter(|it| snapshot < Some(it.height)) {
-        return Err(ArchiveError::missing(&layout::snapshot(lost.height)));
-    }
+    pins.iter().try_for_each(|pin| archive.check_block(pin.height, pin.hash(), "the pin"))?;
+    let snapshot = snapshots.last().map(|it| it.height);
     if !archive.gives_state(snapshot) {
         let why = format!(
             "the archive begins with block {first_block} and has no snapshot from there on, so it gives no state"
         );
         return Err(Cause::Damaged.because(why));
     }
-    let is_new =
-        |it: &&Listed| checked.is_none_or(|known| it.height >= known.height && **it != known);
-    let new = Vec::from_iter(snapshots.iter().filter(is_new).copied());
+    let checked = bookmark.map_or(&[][..], |it| &it.snapshots);
+    let new = Vec::from_iter(snapshots.iter().filter(|it| checked.binary_search(it).is_err()));
     for listed in &new {
-        let header = check_snapshot(archive, genesis, *listed, progress)?;
-        if (first_block..=last.height).contains(&header.height) {
-            archive.check_header(&header, &layout::snapshot(listed.height))?;
+        let header = check_snapshot(archive, genesis, **listed, progress)?;
+        if header.height <= last.height {
+            archive.check_state(&header, &layout::snapshot(listed.height))?;
         }
     }
     Ok(Verified {
@@ -128,44 +126,54 @@ pub fn verify(
         snapshots_checked: new.len() as u64,
         segment_bytes: bytes,
         bookmark: Bookmark {
-            cluster,
-            first_block,
-            epoch: archive.members().newest(),
-            snapshot: snapshots.into_iter().rfind(|it| it.height <= last.height),
+            seen: Seen::new(archive, &snapshots, (last.height, last.hash)),
+            snapshots: snapshots.iter().copied().filter(|it| it.height <= last.height).collect(),
             folders,
         },
     })
 }
 
-impl Bookmark {
-    fn check_start(&self, archive: &Archive) -> Result<(), ArchiveError> {
-        let (members, first_block) = (archive.members(), archive.first_block());
-        if self.cluster != members.cluster() {
-            return Err(
-                Cause::Foreign.because(format!("the bookmark belongs to cluster {}", self.cluster))
-            );
-        }
-        if self.first_block != first_block {
-            let why = format!(
-                "{MARKER} begins with block {first_block}, and the bookmark with block {}",
-                self.first_block
-            );
-            return Err(Cause::Damaged.because(why));
-        }
-        if members.newest() < self.epoch {
-            return Err(ArchiveError::missing(&layout::epoch_end(members.newest())));
-        }
-        Ok(())
+/// The folders of an archive, the blocks that were read in them, and the bytes of all their segments.
+#[derive(Default)]
+struct Walked {
+    folders: Vec<Folder>,
+    blocks: u64,
+    bytes: u64,
+}
+
+fn walk(
+    archive: &mut Archive,
+    bookmark: Option<&Bookmark>,
+    progress: &dyn Fn(u64, u64),
+) -> Result<Walked, ArchiveError> {
+    let (next, claimed) = (archive.first_block(), archive.claimed_height()?.unwrap_or_default());
+    let known = bookmark.map_or(&[][..], |it| &it.folders);
+    let below = known.last().map_or(Sequence(0), |it| it.height);
+    // Without the hashes of the epochs' ends, only the old blocks can show that the members are the same.
+    let spares = bookmark.is_some_and(|it| it.seen.last_block.is_some());
+    let from = if spares { below.0 } else { next.0 - 1 };
+    let show =
+        |height: Sequence| progress(height.0.saturating_sub(from), claimed.0.saturating_sub(from));
+    let mut walk = Walk { archive, next, spares, done: Walked::default(), show: &show };
+    for start in walk.archive.folders()? {
+        let index = known.binary_search_by_key(&start, |it| folder_start(it.height));
+        walk.folder(start, index.ok().map(|it| &known[it]))?;
     }
+    if walk.next <= below {
+        let name = layout::segment(walk.next);
+        return Err(Cause::Damaged
+            .because(format!("{name} is missing, although the bookmark has block {below}")));
+    }
+    Ok(walk.done)
 }
 
 /// Goes through the segments in order.
 struct Walk<'a> {
     archive: &'a mut Archive,
     next: Sequence,
-    folders: Vec<Folder>,
-    blocks: u64,
-    bytes: u64,
+    /// Whether the segments that the bookmark knows are only listed.
+    spares: bool,
+    done: Walked,
     show: &'a dyn Fn(Sequence),
 }
 
@@ -176,17 +184,19 @@ impl Walk<'_> {
         let Some(lowest) = listed.first() else { return Ok(()) };
         self.expect(lowest.height)?;
         let old = known.map_or(0, |known| listed.partition_point(|it| it.height <= known.height));
-        let mut reached = known.copied().filter(|it| it.listing == listing_digest(&listed[..old]));
+        let mut reached =
+            known.copied().filter(|it| self.spares && it.listing == listing_digest(&listed[..old]));
         self.next = reached.map_or(self.next, |it| it.height.next());
         for Listed { height, .. } in &listed[reached.map_or(0, |_| old)..] {
             self.expect(*height)?;
             let segment = self.archive.segment(*height)?;
-            segment.check_parent(reached.or(self.folders.last().copied()).map(|it| it.hash))?;
+            segment
+                .check_parent(reached.or(self.done.folders.last().copied()).map(|it| it.hash))?;
             let differs = |it: &&Folder| {
                 segment.block(it.height).is_some_and(|block| block.header.hash() != it.hash)
             };
             if let Some(known) = known.filter(differs) {
-                return Err(other_history(&segment.name(), known.height, "the bookmark"));
+                return Err(ArchiveError::other_history(&segment.name(), known.height, BOOKMARK));
             }
             let last = segment.last();
             reached = Some(Folder {
@@ -196,11 +206,14 @@ impl Walk<'_> {
                 time_ms: last.timestamp,
             });
             self.next = last.height.next();
-            self.blocks += segment.blocks().len() as u64;
+            self.done.blocks += segment.blocks().len() as u64;
             (self.show)(last.height);
         }
-        self.bytes = listed.iter().fold(self.bytes, |sum, it| sum.saturating_add(it.bytes));
-        self.folders.extend(reached.map(|it| Folder { listing: listing_digest(&listed), ..it }));
+        self.done.bytes =
+            listed.iter().fold(self.done.bytes, |sum, it| sum.saturating_add(it.bytes));
+        self.done
+            .folders
+            .extend(reached.map(|it| Folder { listing: listing_digest(&listed), ..it }));
         Ok(())
     }
 
@@ -224,32 +237,6 @@ fn listing_digest(segments: &[Listed]) -> Digest {
     hasher.finish()
 }
 
-impl Archive {
-    /// Checks that it has this header. `source` says where that is from.
-    ///
-    /// # Errors
-    /// If it has another block at that height, or none.
-    pub fn check_header(&mut self, header: &BlockHeader, source: &str) -> Result<(), ArchiveError> {
-        let segment = self.segment_with(header.height).map_err(|error| {
-            if error.cause() == Cause::Gap {
-                Cause::Gap.because(format!("{error} of {source}"))
-            } else {
-                error
-            }
-        })?;
-        if segment.block(header.height).is_some_and(|it| it.header == *header) {
-            return Ok(());
-        }
-        Err(other_history(&segment.name(), header.height, source))
-    }
-}
-
-pub(crate) fn other_history(object: &str, height: Sequence, source: &str) -> ArchiveError {
-    Cause::Fork.because(format!(
-        "{object} is of another history: its block {height} is not that of {source}"
-    ))
-}
-
 /// Returns the header of the snapshot's state.
 fn check_snapshot(
     archive: &Archive,
@@ -269,12 +256,7 @@ fn check_snapshot(
         &mut |_| Ok(()),
     );
     let header = read.map_err(|error| ArchiveError::of_snapshot(&name, error))?.target.header;
-    if header.height != listed.height {
-        return Err(ArchiveError::damaged(
-            &name,
-            format!("it has the state of block {}", header.height),
-        ));
-    }
+    listed.check_height(header.height)?;
     Ok(header)
 }
 

@@ -1,4 +1,4 @@
-//! Where a user's caches lie, and the settings of the other programs whose files Conclave reads.
+//! Where a user's caches and state lie, and the settings of the other programs whose files Conclave reads.
 
 use std::env;
 use std::path::PathBuf;
@@ -9,12 +9,22 @@ pub const HOME_VARIABLE: &str = if cfg!(windows) { "USERPROFILE" } else { "HOME"
 /// The directory for the user's caches.
 #[must_use]
 pub fn caches() -> Option<PathBuf> {
+    base_directory("XDG_CACHE_HOME", ".cache")
+}
+
+/// The directory for what the user's programs remember between runs. Unlike a cache, nobody deletes it to free space.
+#[must_use]
+pub fn state() -> Option<PathBuf> {
+    base_directory("XDG_STATE_HOME", ".local/state")
+}
+
+fn base_directory(variable: &str, below_home: &str) -> Option<PathBuf> {
     let absolute = |name| env::var_os(name).map(PathBuf::from).filter(|it| it.is_absolute());
     let usual = || match cfg!(windows) {
         true => absolute("LOCALAPPDATA"),
-        false => Some(absolute("HOME")?.join(".cache")),
+        false => Some(env::home_dir().filter(|it| it.is_absolute())?.join(below_home)),
     };
-    absolute("XDG_CACHE_HOME").or_else(usual)
+    absolute(variable).or_else(usual)
 }
 
 /// The defaults of PostgreSQL's client library.

@@ -2,11 +2,13 @@
 
 use crate::error::{ArchiveError, Cause};
 use crate::layout::{self, folder_end};
-use crate::segment::{BLOCKS_BYTES, Content, Proof, ROWS_MAX, anchor_names, top_above};
+use crate::segment::{
+    BLOCKS_BYTES, Content, Proof, ROWS_MAX, SIGNERS_MAX, anchor_names, signers, top_above,
+};
 use conclave_consensus::clients::receipt::HEADERS_MAX;
 use conclave_consensus::common::epoch_chain::EpochChain;
 use conclave_consensus::common::message::BlockHeader;
-use conclave_consensus::common::types::Sequence;
+use conclave_consensus::common::types::{ClientId, Sequence};
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::applications;
 use conclave_consensus::execution::ledger::{LedgerHandle, StateAt, StoredBlock};
@@ -24,8 +26,9 @@ pub(super) struct Draft {
     parent: Option<Digest>,
     last: Option<BlockHeader>,
     content: Content,
-    /// The rows that the receipts of its requests may need.
-    names: BTreeSet<RowName>,
+    /// The keys that have signed its requests, and the applications that those call. Receipts need their rows.
+    signers: BTreeSet<ClientId>,
+    applications: BTreeSet<String>,
 }
 
 impl Draft {
@@ -42,7 +45,8 @@ impl Draft {
             parent,
             last: None,
             content: Content::default(),
-            names: BTreeSet::new(),
+            signers: BTreeSet::new(),
+            applications: BTreeSet::new(),
         }
     }
 
@@ -54,7 +58,7 @@ impl Draft {
         self.content.len() >= BLOCKS_BYTES || self.next() > self.limit
     }
 
-    /// Such a segment ends at the next checkpoint, since a replay can end only at one that closes a segment.
+    /// Such a segment ends at the next checkpoint, since a replay can save a snapshot only at one that closes a segment.
     pub(super) fn is_half_full(&self) -> bool {
         self.content.len() >= BLOCKS_BYTES / 2
     }
@@ -69,7 +73,14 @@ impl Draft {
             let height = self.next();
             // A block below a gap is not linked to the checkpoint.
             let block = ledger.linked_header(height)?.map_or(Ok(None), |_| ledger.block(height))?;
-            self.push(block.ok_or_else(|| gap(ledger, self.first, height))?)?;
+            let block = block.ok_or_else(|| gap(ledger, self.first, height))?;
+            let new = BTreeSet::from_iter(signers(&block).filter(|it| !self.signers.contains(it)));
+            if self.last.is_some() && self.signers.len() + new.len() > SIGNERS_MAX {
+                self.limit = height.minus(1);
+                break;
+            }
+            self.signers.extend(new);
+            self.push(block)?;
         }
         Ok(())
     }
@@ -87,16 +98,11 @@ impl Draft {
         if !is_child || !block.matches_header() {
             return Err(damaged(height));
         }
-        // Names of applications are the callers' choice, so they must not take the room of clients.
         for request in &block.batch.requests {
-            if self.names.len() < 2 * ROWS_MAX.0 {
-                self.names.insert(RowName::Client(request.key().client));
-            }
             let call = request.operations().and_then(applications::Request::decode);
-            if let Some(call) = call.filter(|_| self.names.len() < ROWS_MAX.0) {
-                self.names.insert(RowName::Deployed(
-                    call.without_key().unwrap_or(call).application.to_owned(),
-                ));
+            // The names are the callers' choice.
+            if let Some(call) = call.filter(|_| self.applications.len() < ROWS_MAX.0) {
+                self.applications.insert(call.without_key().unwrap_or(call).application.to_owned());
             }
         }
         self.content.push(&block);
@@ -149,9 +155,10 @@ impl Draft {
         let read = |name: RowName| RowProof::read(state, &name).map(|row| (name, row));
         let mut rows = anchor_names(self.first, last).map(read).collect::<Result<Vec<_>, _>>()?;
         let (mut count, mut bytes) = (0, 0);
-        for name in &self.names {
-            let mut row = read(name.clone())?;
-            if let (RowName::Client(client), None) = (name, &row.1.value) {
+        let clients = self.signers.iter().copied().map(RowName::Client);
+        for name in clients.chain(self.applications.iter().cloned().map(RowName::Deployed)) {
+            let mut row = read(name)?;
+            if let (RowName::Client(client), None) = (&row.0, &row.1.value) {
                 row = read(RowName::FormerClient(*client))?;
             }
             let length = wire::encode(&row).len();

@@ -1,16 +1,19 @@
 //! The thread of a replica that writes its archive. It only reads the ledger, so agreement never waits for it.
 
 mod draft;
+mod flush;
 mod segments;
 mod snapshots;
 #[cfg(test)]
 mod tests;
 mod upkeep;
 
+pub use flush::{Flush, last_request};
+
 use crate::error::{ArchiveError, Cause};
-use crate::layout::MARKER;
+use crate::layout::{self, MARKER};
 use crate::marker::Marker;
-use crate::reading::Archive;
+use crate::reading::{Archive, Listed};
 use crate::segment::ProvenSegment;
 use crate::store::{Access, Store};
 use conclave_config::archive::Location;
@@ -22,18 +25,23 @@ use conclave_consensus::execution::storage::Storage;
 use conclave_consensus::host::Clearance;
 use conclave_crypto::Digest;
 use draft::Draft;
+use flush::Flushing;
 use parking_lot::Mutex;
 use snapshots::Snapshots;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 /// The time between two looks at the ledger.
 const LOOK: Duration = Duration::from_millis(500);
 
+/// The same while the replica waits to stop.
+const QUICK_LOOK: Duration = Duration::from_millis(100);
+
 /// The pause after a failure doubles up to this.
 const RETRY_MAX: Duration = Duration::from_secs(30);
 
-/// An idle archiver looks at its store this often, so that it notices when the marker or the snapshot is gone.
+/// An idle archiver looks at its store this often, so that it notices when the marker, the last segment or the snapshot is gone.
 const PROBE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A backlog of blocks gets so much time before each turn of the other jobs, whose failures cause pauses.
@@ -68,6 +76,7 @@ struct Replica<S> {
     schedule: Schedule,
     clearance: Arc<Clearance>,
     status: SharedStatus,
+    flushing: Arc<Flushing>,
 }
 
 /// The progress in one archive. Its parts are in the modules beside this one.
@@ -79,6 +88,8 @@ struct Writer<S> {
     next: Sequence,
     /// The hash and the time of the block below it, if they are known.
     parent: Option<(Digest, Timestamp)>,
+    /// The highest segment that it has written or read.
+    last_segment: Option<Listed>,
     draft: Option<Draft>,
     /// The segment at `next`, if it is there already and the ledger has not reached its end.
     ahead: Option<ProvenSegment>,
@@ -103,20 +114,38 @@ impl<S: Storage> Archiver<S> {
     ) -> Self {
         status.lock().interval_ms =
             u64::try_from(schedule.interval.as_millis()).unwrap_or(u64::MAX);
-        let replica = Replica { genesis, ledger, schedule, clearance, status };
+        let replica =
+            Replica { genesis, ledger, schedule, clearance, status, flushing: Arc::default() };
         Self { location, access, replica, writer: None, has_failed: false }
+    }
+
+    /// The handle by which its replica waits for it before a clean stop.
+    #[must_use]
+    pub fn flush(&self) -> Flush<S> {
+        Flush(self.replica.clone())
     }
 
     /// Runs until the stop of its [`Access`] is set. It tries again after every failure.
     pub fn run(mut self) {
         let mut pause = Duration::ZERO;
-        while self.access.stop.sleep(pause) {
+        while self.sleep(pause) {
             pause = match self.step() {
                 Ok(true) => Duration::ZERO,
                 Ok(false) => LOOK,
                 Err(_) => (2 * pause).clamp(LOOK, RETRY_MAX),
             };
         }
+    }
+
+    /// Returns whether the work goes on. A flush cuts the pause short.
+    fn sleep(&self, pause: Duration) -> bool {
+        let end = Instant::now() + pause;
+        while self.access.stop.sleep(pause.min(QUICK_LOOK)) {
+            if Instant::now() >= end || self.replica.flushing.is_wanted.load(Relaxed) {
+                return true;
+            }
+        }
+        false
     }
 
     /// Does a bounded piece of each job, apart from a snapshot. Returns whether more is waiting.
@@ -171,13 +200,14 @@ impl<S: Storage> Archiver<S> {
 
 impl<S> Clone for Replica<S> {
     fn clone(&self) -> Self {
-        let Self { genesis, ledger, schedule, clearance, status } = self;
+        let Self { genesis, ledger, schedule, clearance, status, flushing } = self;
         Self {
             genesis: genesis.clone(),
             ledger: ledger.clone(),
             schedule: *schedule,
             clearance: clearance.clone(),
             status: status.clone(),
+            flushing: flushing.clone(),
         }
     }
 }
@@ -195,6 +225,7 @@ impl<S: Storage> Writer<S> {
             probed: Instant::now(),
             next,
             parent: None,
+            last_segment: None,
             draft: None,
             ahead: None,
             due: Some(Instant::now()),
@@ -207,9 +238,7 @@ impl<S: Storage> Writer<S> {
 
     fn work(&mut self) -> Result<bool, ArchiveError> {
         if self.probed.elapsed() >= PROBE_INTERVAL {
-            self.check_marker()?;
-            self.list_snapshots()?;
-            self.probed = Instant::now();
+            self.probe()?;
         }
         let is_behind = match self.write_segments() {
             Err(error) if error.cause() == Cause::Gap => {
@@ -221,6 +250,19 @@ impl<S: Storage> Writer<S> {
         let kept_up = self.survey().and_then(|()| self.clear_for_pruning());
         self.save_snapshot_if_due(is_behind)?;
         kept_up.map(|()| is_behind)
+    }
+
+    /// An archive without its last segment is still valid, so only its writer can notice that loss.
+    fn probe(&mut self) -> Result<(), ArchiveError> {
+        self.check_marker()?;
+        self.list_snapshots()?;
+        self.probed = Instant::now();
+        let Some(last) = self.last_segment else { return Ok(()) };
+        if self.archive.segments_from(last.height)?.first() != Some(&last) {
+            tracing::warn!("the store has lost or changed {}", layout::segment(last.height));
+            *self = Self::open(&self.replica, self.archive.store.clone())?;
+        }
+        Ok(())
     }
 
     /// Returns whether blocks are left that could go on at once.
@@ -247,11 +289,24 @@ impl<S: Storage> Writer<S> {
 
     fn publish(&self) {
         let ledger = &self.replica.ledger;
-        let is_behind = ledger.height().is_ok_and(|it| it >= self.next);
-        let oldest = ledger.header(self.next).ok().flatten().map(|it| it.timestamp);
+        // Without a state to begin with, no block is backed up.
+        let lacked = if self.gives_state() { self.next } else { self.archive.first_block() };
+        let is_behind = !self.gives_state() || ledger.height().is_ok_and(|it| it >= lacked);
+        let oldest = ledger.header(lacked).ok().flatten().map(|it| it.timestamp);
+        let restored = if self.gives_state() { self.next.minus(1) } else { Sequence(0) };
+        self.replica.flushing.restored.store(restored.0, Relaxed);
         let mut status = self.replica.status.lock();
         status.height = Some(self.next.minus(1));
-        status.behind_since = oldest.or(self.parent.map(|(_, time)| time)).filter(|_| is_behind);
+        let since = || {
+            oldest.or(self.parent.map(|(_, time)| time)).or(status.behind_since).unwrap_or_else(now)
+        };
+        status.behind_since = is_behind.then(since);
         status.snapshot = self.snapshots.newest.map(|it| it.height);
     }
+}
+
+fn now() -> Timestamp {
+    Timestamp(
+        u64::try_from(UNIX_EPOCH.elapsed().unwrap_or_default().as_millis()).unwrap_or(u64::MAX),
+    )
 }

@@ -7,14 +7,15 @@ use super::Writer;
 use super::draft::Draft;
 use crate::error::{ArchiveError, Cause};
 use crate::layout::{self, with_checksum};
+use crate::reading::Listed;
 use crate::segment::ProvenSegment;
-use crate::verify::other_history;
 use conclave_consensus::common::message::BlockHeader;
 use conclave_consensus::common::types::{Epoch, Sequence};
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::ledger::StateAt;
 use conclave_consensus::execution::staging::TransferTarget;
 use conclave_consensus::execution::storage::Storage;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
 impl<S: Storage> Writer<S> {
@@ -29,7 +30,7 @@ impl<S: Storage> Writer<S> {
             match self.archive.segments_from(self.next)?.first() {
                 Some(listed) if listed.height == self.next => {
                     self.ahead = Some(self.read_next(state.0.header.next_epoch)?);
-                    self.snapshots.weigh(*listed);
+                    self.note(*listed);
                 }
                 successor => {
                     let parent = self.parent.map(|(hash, _)| hash);
@@ -49,17 +50,27 @@ impl<S: Storage> Writer<S> {
             let due =
                 *self.due.get_or_insert_with(|| Instant::now() + self.replica.schedule.interval);
             draft.fill(&self.replica.ledger, stable)?;
-            if !(draft.is_full() || draft.is_half_full() || due <= Instant::now()) {
+            let is_due = due <= Instant::now() || self.replica.flushing.is_wanted.load(Relaxed);
+            if !(draft.is_full() || draft.is_half_full() || is_due) {
                 self.draft = Some(draft);
                 return Ok(false);
             }
             match self.store(self.next, draft, &state)? {
                 Some((last, bytes)) => {
-                    self.snapshots.weigh(crate::Listed { height: self.next, bytes });
+                    self.note(Listed { height: self.next, bytes });
                     self.pass(&last, stable);
                 }
                 // Another writer was first. A listing may not show its segment yet.
-                None => self.ahead = Some(self.read_next(state.0.header.next_epoch)?),
+                None => {
+                    self.ahead = Some(self.read_next(state.0.header.next_epoch)?);
+                    let listed = self.archive.segments_from(self.next)?;
+                    listed
+                        .first()
+                        .filter(|it| it.height == self.next)
+                        .copied()
+                        .into_iter()
+                        .for_each(|it| self.note(it));
+                }
             }
         }
         Ok(self.next <= stable)
@@ -79,9 +90,15 @@ impl<S: Storage> Writer<S> {
         }
     }
 
+    fn note(&mut self, segment: Listed) {
+        self.snapshots.weigh(segment);
+        self.last_segment = Some(segment);
+    }
+
     fn pass(&mut self, last: &BlockHeader, stable: Sequence) {
         (self.next, self.parent) = (last.height.next(), Some((last.hash(), last.timestamp)));
-        self.due.take_if(|_| last.height == stable);
+        // The rest of a backlog does not wait, so that the archive soon ends at a checkpoint again.
+        self.due = (last.height < stable).then(Instant::now);
     }
 
     /// Compares the highest stable block of a segment with the ledger's, if that has it. Their certificates may have other signers.
@@ -93,7 +110,7 @@ impl<S: Storage> Writer<S> {
         let height = segment.last().height.min(stable);
         match (self.replica.ledger.linked_header(height)?, segment.block(height)) {
             (Some(own), Some(block)) if own != block.header => {
-                Err(other_history(&segment.name(), height, "the ledger"))
+                Err(ArchiveError::other_history(&segment.name(), height, "the ledger"))
             }
             _ => Ok(()),
         }
@@ -118,7 +135,7 @@ impl<S: Storage> Writer<S> {
     }
 
     /// Uploads the ends of the epochs below this one.
-    fn store_ends(&mut self, below: Epoch) -> Result<(), ArchiveError> {
+    pub(super) fn store_ends(&mut self, below: Epoch) -> Result<(), ArchiveError> {
         let own_end = |epoch: Epoch| {
             let found = self
                 .replica
@@ -145,7 +162,11 @@ impl<S: Storage> Writer<S> {
         let Some(epoch) = below.0.checked_sub(1).map(Epoch) else { return Ok(()) };
         let header = self.archive.epoch_end(epoch)?.header;
         if header != own_end(epoch)?.header {
-            return Err(other_history(&layout::epoch_end(epoch), header.height, "the ledger"));
+            return Err(ArchiveError::other_history(
+                &layout::epoch_end(epoch),
+                header.height,
+                "the ledger",
+            ));
         }
         Ok(())
     }

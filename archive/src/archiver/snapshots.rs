@@ -148,6 +148,11 @@ impl<S: Storage> Writer<S> {
             }
             Cause::Ledger.because(format!("{name} is not written, since the replica's state {error}; run `conclave-node ledger verify`"))
         })?;
+        // Otherwise a replay from an older state would end below this snapshot until the next segment is due.
+        if self.next <= height {
+            self.due = Some(Instant::now());
+            let _ = self.write_segments();
+        }
         self.check_marker()?;
         upload.finish()?;
         tracing::info!(height = height.0, bytes = summary.bytes, "archived a snapshot");

@@ -1,9 +1,10 @@
 //! Archivers of ledgers in memory, in temporary folders. Segments and folders are small in these tests.
 
 mod fixture;
+mod lives;
 
 use crate::layout::{self, FOLDER_HEIGHTS, MARKER, with_checksum};
-use crate::{Bookmark, Cause, Segment};
+use crate::{Bookmark, Cause, Found, Segment};
 use conclave_consensus::clients::receipt::AnyReceipt;
 use conclave_consensus::common::types::{Epoch, Sequence};
 use conclave_consensus::execution::sessions::RequestPosition;
@@ -224,7 +225,11 @@ fn a_folder_without_its_marker_stays_empty() {
     );
     fs::rename(away, folder.path("")).unwrap();
     fs::remove_file(folder.path(MARKER)).unwrap();
-    assert_eq!(crate::resume(&folder.store(), folder.genesis.cluster()), Ok(Some(Sequence(1))));
+    assert_eq!(
+        crate::find(&folder.store(), folder.genesis.cluster()),
+        Ok(Found::Unmarked(Sequence(1)))
+    );
+    crate::init(&folder.store(), folder.genesis.cluster(), Sequence(1)).unwrap();
     replica.archive().unwrap();
     assert_eq!((folder.verify(None).unwrap().height.0, replica.status().trouble), (40, None));
 }
@@ -289,4 +294,134 @@ fn a_name_that_is_taken_but_cannot_be_read_stops_the_writer() {
     std::os::unix::fs::symlink("nowhere", folder.path(&name)).unwrap();
     replica.grow_to(12);
     assert_names(&replica.archive().unwrap_err(), Cause::Damaged, &name);
+}
+
+#[test]
+fn the_memory_and_the_bookmark_notice_ends_of_epochs_that_former_members_have_signed() {
+    let [(folder, _), (forged, _)] = [0, 1].map(|value| {
+        let folder = Folder::new("pbft", 1);
+        let mut replica = Replica::new(&folder);
+        replica.value = value;
+        replica.grow_to(8);
+        replica.rotate(0);
+        replica.grow_to(40);
+        replica.archive().unwrap();
+        (folder, replica)
+    });
+    let (bookmark, end) = (folder.check(None).unwrap().bookmark, layout::epoch_end(Epoch(1)));
+    let mut released = serde_json::to_value(&bookmark).unwrap();
+    released
+        .as_object_mut()
+        .unwrap()
+        .retain(|name, _| ["cluster", "first_block", "folders"].contains(&&name[..]));
+    released["epoch"] = 2.into();
+    let released: Bookmark = serde_json::from_value(released).unwrap();
+    assert_eq!(folder.verify(Some(&released)).unwrap().blocks_checked, 40);
+
+    fs::write(folder.path(&end), forged.read(&end)).unwrap();
+    for bookmark in [Some(&bookmark), Some(&released), None] {
+        assert_names(&folder.verify(bookmark).unwrap_err(), Cause::Fork, &end);
+    }
+    let refusal = folder.memory().check_end(&mut folder.open()).unwrap_err();
+    assert_names(&refusal, Cause::Fork, &format!("remove {}", folder.memory().path().display()));
+}
+
+#[test]
+fn the_memory_demands_the_first_snapshot_the_first_block_and_the_last_block() {
+    let (_, mut replica) = archived("raft", 40);
+    let folder = Folder::new("raft", 20);
+    replica.restart(&folder);
+    for height in (40..200).step_by(4) {
+        replica.grow_to(height);
+        replica.archive().unwrap();
+    }
+    let (bookmark, tail) = (
+        folder.check(None).unwrap().bookmark,
+        folder.open().segment_below(Sequence(999)).unwrap().unwrap(),
+    );
+    for name in [layout::snapshot(Sequence(40)), layout::segment(tail)] {
+        let whole = folder.read(&name);
+        fs::remove_file(folder.path(&name)).unwrap();
+        assert!(folder.verify(None).is_ok() && folder.check(None).is_err(), "{name}");
+        assert_names(&folder.verify(Some(&bookmark)).unwrap_err(), Cause::Damaged, &name);
+        fs::write(folder.path(&name), whole).unwrap();
+    }
+    fs::remove_dir_all(folder.path(&layout::folder(Sequence(20)))).unwrap();
+    crate::init(&folder.store(), folder.genesis.cluster(), Sequence(32)).unwrap();
+    assert!(folder.verify(None).is_ok());
+    assert_names(&folder.check(None).unwrap_err(), Cause::Damaged, "begins with block 32");
+}
+
+#[test]
+fn a_segment_without_one_of_its_rows_is_refused_however_many_clients_write() {
+    let folder = Folder::new("pbft", 1);
+    let mut replica = Replica::new(&folder);
+    replica.writers = 4;
+    replica.grow_to(24);
+    replica.archive().unwrap();
+    let first = folder.open().segment_below(Sequence(16)).unwrap().unwrap();
+    let name = layout::segment(first);
+    let segment = Segment::decode(&folder.read(&name), &folder.genesis.cluster(), first).unwrap();
+    // It has two rows of anchors, and three of clients.
+    for row in 0..5 {
+        fs::write(folder.path(&name), segment.clone().without_row(row)).unwrap();
+        assert_names(
+            &folder.verify(None).unwrap_err(),
+            Cause::Damaged,
+            if row < 2 { "an anchor" } else { "an author" },
+        );
+    }
+}
+
+#[test]
+fn a_running_writer_replaces_a_lost_end_of_an_epoch_before_it_prunes_and_a_lost_last_segment() {
+    let (folder, mut replica) = archived("pbft", 40);
+    replica.rotate(1);
+    replica.grow_to(100);
+    replica.archive().unwrap();
+    fs::remove_file(folder.path(&layout::epoch_end(Epoch(0)))).unwrap();
+    replica.prune_below(90).unwrap();
+    assert!(replica.floor() > 1 && folder.verify(None).is_ok());
+    fs::remove_file(folder.path(&layout::segment(Sequence(96)))).unwrap();
+    replica.probe().unwrap();
+    assert_eq!(folder.verify(None).unwrap().height.0, 100);
+}
+
+#[test]
+fn a_restarted_writer_only_lists_the_segments_that_it_has_pruned() {
+    let (folder, mut replica) = archived("raft", 100);
+    replica.prune_below(70).unwrap();
+    for path in folder.objects().iter().filter(|it| it.parent().unwrap().ends_with("000000000032"))
+    {
+        fs::write(path, "").unwrap();
+    }
+    replica.restart(&folder);
+    replica.grow_to(140);
+    replica.prune_below(130).unwrap();
+    assert!(replica.floor() > 100);
+}
+
+#[test]
+fn an_archive_without_old_blocks_is_behind_until_it_has_a_snapshot() {
+    let (_, mut replica) = archived("raft", 40);
+    let folder = Folder::new("raft", 20);
+    std::os::unix::fs::symlink("nowhere", folder.path(layout::SNAPSHOTS)).unwrap();
+    replica.restart(&folder);
+    assert!(replica.archive().is_err());
+    let status = replica.status();
+    assert!(status.height == Some(Sequence(40)) && status.behind_since.is_some(), "{status:?}");
+}
+
+#[test]
+fn the_rest_of_a_backlog_and_the_blocks_below_a_snapshot_do_not_wait_for_the_interval() {
+    let (folder, mut replica) = archived("raft", 8);
+    replica.wait_an_hour_between_segments();
+    replica.grow_to(36);
+    replica.archive().unwrap();
+    assert_eq!(folder.open().last_checkpoint(Sequence(0), Sequence(36)), Ok(Some(Sequence(36))));
+    fs::remove_dir_all(folder.path(layout::SNAPSHOTS)).unwrap();
+    replica.grow_to(40);
+    replica.probe().unwrap();
+    let verified = folder.verify(None).unwrap();
+    assert_eq!((verified.height.0, verified.snapshot), (40, Some(Sequence(40))));
 }

@@ -4,6 +4,7 @@ use super::Writer;
 use super::draft::Draft;
 use crate::error::{ArchiveError, Cause};
 use crate::layout::{self, folder_start};
+use crate::reading::Archive;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::storage::Storage;
 
@@ -21,9 +22,28 @@ impl<S: Storage> Writer<S> {
                     if self.parent.is_some() { Sequence(u64::MAX) } else { self.surveyed };
                 break;
             }
-            self.surveyed = self.find_or_write(self.surveyed)?.1.next();
+            self.surveyed = self.survey_from(self.surveyed)?;
         }
         Ok(())
+    }
+
+    /// Returns the next height to look for. Old segments may be in a cold storage class, where they can only be listed.
+    fn survey_from(&mut self, height: Sequence) -> Result<Sequence, ArchiveError> {
+        let (floor, next_folder) =
+            (self.replica.ledger.floor()?, layout::folder_end(height).next());
+        // The replica could not write a pruned segment again, so it leaves the search for holes among those to `verify`.
+        if height < floor
+            && self.archive.segments_from(height)?.first().is_some_and(|it| it.height == height)
+        {
+            return Ok(floor.min(next_folder));
+        }
+        match self.find_or_write(height) {
+            Err(error) if error.cause() == Cause::Cold => {
+                let later = self.archive.segments_from(height.next())?;
+                Ok(later.first().map_or(next_folder, |it| it.height.min(next_folder)))
+            }
+            found => Ok(found?.1.next()),
+        }
     }
 
     /// If the replica wants to prune, reads back the segments below that floor and clears them. Only whole segments are cleared, so the
@@ -54,12 +74,23 @@ impl<S: Storage> Writer<S> {
             (cleared, parent) = (segment.last().height.next(), Some(segment.last().hash()));
         }
         if cleared > floor {
+            self.read_ends_back()?;
             self.list_snapshots()?;
             if self.gives_state() {
                 self.replica.clearance.grant(cleared);
             }
         }
         Ok(())
+    }
+
+    /// Nobody else can read a block without the ends of all earlier epochs. A lost one is written again.
+    fn read_ends_back(&mut self) -> Result<(), ArchiveError> {
+        let (newest, known) = (self.archive.members().newest(), self.archive.ends.clone());
+        self.check_marker()?;
+        let read = Archive::open(self.archive.store.clone(), &self.replica.genesis)?;
+        read.check_ends(&known, "the ledger")?;
+        self.archive = read;
+        self.store_ends(newest)
     }
 
     /// The first and the last height of the segment that has this block, which lies below `next`.

@@ -43,6 +43,7 @@ pub struct Store {
     folder: Option<Arc<Folder>>,
     /// For a bucket, its endpoint and the origin of its keys, in words.
     settings: Option<String>,
+    place: String,
     runner: Arc<Runner>,
 }
 
@@ -76,7 +77,20 @@ impl Store {
                 (([Arc::clone(&objects), objects], None), Some(folder))
             }
         };
-        Ok(Self { objects, uploads, folder, settings, runner })
+        let place = match location {
+            // Links are not followed, since whoever has the store could redirect one.
+            Location::Folder(path) => {
+                let path = std::path::absolute(path).unwrap_or_else(|_| path.clone());
+                PathBuf::from_iter(&path).display().to_string()
+            }
+            Location::Bucket { .. } => location.to_string(),
+        };
+        Ok(Self { objects, uploads, folder, settings, place, runner })
+    }
+
+    /// Where it is, in words that do not depend on the working directory or on the credentials.
+    pub(crate) fn place(&self) -> &str {
+        &self.place
     }
 
     /// A whole object; `None` if there is none.

@@ -1,8 +1,10 @@
 //! Metrics of the replica's archive. A replica without one has none.
 
 use conclave_archive::SharedStatus;
+use conclave_config::archive::Location;
 use conclave_consensus::clients::frames::client_wire::ArchiveStatus;
 use conclave_consensus::common::types::Timestamp;
+use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType;
@@ -10,22 +12,44 @@ use prometheus_client::registry::Registry;
 use std::sync::{Arc, OnceLock};
 use std::time::UNIX_EPOCH;
 
-/// The status that the archive's thread publishes, once there is such a thread.
+/// The cause of an archive that `node.toml` has named since the start.
+const RESTART: &str = "restart";
+
+/// The status of the replica's archive.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ArchiveMetrics(Arc<OnceLock<SharedStatus>>);
+pub(crate) struct ArchiveMetrics {
+    /// The place to which the archive's thread writes, and what it publishes, once there is such a thread.
+    running: Arc<OnceLock<(Location, SharedStatus)>>,
+    /// The archive that the settings name now.
+    named: Arc<Mutex<Option<Location>>>,
+}
 
 impl ArchiveMetrics {
     pub(super) fn register(&self, conclave: &mut Registry) {
         conclave.register_collector(Box::new(self.clone()));
     }
 
-    /// The place in which the thread publishes.
-    pub(crate) fn watch(&self) -> SharedStatus {
-        self.0.get_or_init(SharedStatus::default).clone()
+    /// The status in which the thread of this archive publishes.
+    pub(crate) fn watch(&self, location: &Location) -> SharedStatus {
+        self.running.get_or_init(|| (location.clone(), SharedStatus::default())).1.clone()
+    }
+
+    /// Notes the archive of a changed `node.toml`.
+    pub(crate) fn note_setting(&self, named: Option<Location>) {
+        *self.named.lock() = named;
     }
 
     pub(crate) fn status(&self) -> Option<ArchiveStatus> {
-        Some(self.0.get()?.lock().clone())
+        let running = self.running.get();
+        if self.named.lock().as_ref().is_none_or(|it| running.is_some_and(|(own, _)| own == it)) {
+            return running.map(|(_, status)| status.lock().clone());
+        }
+        let mut status = ArchiveStatus::default();
+        status.trouble = Some(
+            "node.toml names an archive that the replica writes only after a restart".to_owned(),
+        );
+        status.cause = Some(RESTART.to_owned());
+        Some(status)
     }
 }
 

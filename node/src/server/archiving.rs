@@ -4,7 +4,7 @@ use super::Node;
 use super::thread::Thread;
 use crate::runtime::Failure;
 use crate::storage::{Kind, RocksStorage};
-use conclave_archive::{Access, Archiver, Schedule};
+use conclave_archive::{Access, Archiver, Flush, Schedule};
 use conclave_config::archive::{CREDENTIALS_FILE_NAME, Location};
 use conclave_config::home::node_config::NodeSettings;
 use conclave_consensus::execution::ledger::LedgerHandle;
@@ -31,13 +31,18 @@ pub(super) fn start(
     node: &Node,
     ledger: LedgerHandle<RocksStorage>,
     failure: &Arc<Failure>,
-) -> std::io::Result<Option<Thread<()>>> {
+) -> std::io::Result<Option<(Thread<()>, Flush<RocksStorage>)>> {
     let Some(Archiving { location, schedule, clearance }) = &node.archive else { return Ok(None) };
     let mut access = Access::default();
     access.credentials = Some(node.home.join(CREDENTIALS_FILE_NAME));
     access.spared = Vec::from([Kind::Ledger, Kind::Journal].map(|it| it.directory(&node.data)));
-    let (stop, shared) = (access.stop.clone(), (clearance.clone(), node.metrics.archive.watch()));
+    let (stop, shared) =
+        (access.stop.clone(), (clearance.clone(), node.metrics.archive.watch(location)));
     let archiver =
         Archiver::new((location.clone(), access), node.genesis.clone(), ledger, *schedule, shared);
-    Thread::spawn("archive", failure, move || stop.set(), move || archiver.run()).map(Some)
+    let flush = archiver.flush();
+    Ok(Some((
+        Thread::spawn("archive", failure, move || stop.set(), move || archiver.run())?,
+        flush,
+    )))
 }

@@ -381,6 +381,9 @@ impl Node {
             // Once told that a service is stopping, systemd kills it if it does not end in time.
             tell_systemd(NotifyState::Stopping);
         }
+        if matches!(ended, Ended::Stopped | Ended::Removed) {
+            threads.flush_archive();
+        }
         let clean = matches!(ended, Ended::Stopped | Ended::EntryChanged(_) | Ended::Removed);
         let stopped = threads.stop(self, clean);
         // If the storage failed or a thread panicked, that is reported, and not an error of the stop that follows from

@@ -30,6 +30,7 @@ use crate::transport::{
     AbuseBudget, ClientEndpointHandle, ConnectionId, PeerMeshHandle, TransportError,
     TransportThread,
 };
+use conclave_archive::Flush;
 use conclave_consensus::agreement::engine::{DecodeContext, Effect, Engine};
 use conclave_consensus::clients::server::reads::Reads;
 use conclave_consensus::common::message::REQUEST_WINDOW;
@@ -94,7 +95,7 @@ pub(super) struct Threads<M> {
     scans: Thread<()>,
     feeds: Thread<()>,
     home: Thread<()>,
-    archive: Option<Thread<()>>,
+    archive: Option<(Thread<()>, Flush<RocksStorage>)>,
 }
 
 /// Creates the pool that verifies for this replica; it has no threads yet.
@@ -288,12 +289,17 @@ impl<M: Clone + Send + Sync + std::fmt::Debug + 'static> Threads<M> {
         }
     }
 
+    /// Lets the archive take the last writes, while the replica still votes for their checkpoint.
+    pub(super) fn flush_archive(&self) {
+        self.archive.iter().for_each(|(_, flush)| flush.wait());
+    }
+
     /// Stops the threads in the order in which work passes through them: first nothing new comes in, then the decided
     /// batches are executed.
     pub(super) fn stop(mut self, node: &Node, clean: bool) -> Result<(), NodeError> {
         self.shared.snapshots.close();
         // This may take long, and after the hand-over the peers wait for the connections to close.
-        self.archive.take().map(Thread::end).transpose()?;
+        self.archive.take().map(|(thread, _)| thread.end()).transpose()?;
         if clean {
             self.hand_over(node);
         }

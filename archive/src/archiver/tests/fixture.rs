@@ -1,10 +1,14 @@
 //! A ledger whose checkpoints are stable at once, and a folder for its archive.
 
-use crate::{Access, Archive, ArchiveError, Archiver, Bookmark, Schedule, Store, Verified};
+use crate::archiver::PROBE_INTERVAL;
+use crate::{
+    Access, Archive, ArchiveError, Archiver, Bookmark, Known, Memory, Schedule, Store, Verified,
+};
 use conclave_config::archive::Location;
 use conclave_consensus::agreement::engine::Committed;
 use conclave_consensus::clients::frames::client_wire::ArchiveStatus;
 use conclave_consensus::clients::server::reads::Reads;
+use conclave_consensus::common::join::Join;
 use conclave_consensus::common::membership::{
     ClientEntry, Genesis, Limits, Member, Membership, Role,
 };
@@ -17,18 +21,21 @@ use conclave_consensus::common::types::{
 };
 use conclave_consensus::common::version::{ClusterVersion, Consent, LeftBehind, Switch};
 use conclave_consensus::execution::executor::Executor;
+use conclave_consensus::execution::governance::{Notice, Operation};
 use conclave_consensus::execution::kv::{KeyValueStore, Transaction};
 use conclave_consensus::execution::ledger::{CheckpointJob, LedgerHandle};
 use conclave_consensus::execution::memory_storage::MemoryStorage;
 use conclave_consensus::host::{LedgerHost, LedgerOutput, LedgerTask};
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::signature::Signed;
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
-const CLIENT: u8 = 100;
+/// The seeds of the clients' keys, one for each organization.
+const CLIENTS: [u8; 4] = [100, 101, 102, 103];
 
 /// The block that switches to the newest version, and so ends the first epoch.
 const SWITCH: u64 = 2;
@@ -45,9 +52,9 @@ fn genesis(protocol: &str) -> Genesis {
         address: format!("127.0.0.1:100{id}"),
         client_address: format!("127.0.0.1:200{id}"),
     };
-    let client = ClientEntry {
-        key: key(CLIENT).public(),
-        organization: "o0".to_owned(),
+    let client = |(id, seed)| ClientEntry {
+        key: key(seed).public(),
+        organization: format!("o{id}"),
         role: Role::Admin,
         prefix: Vec::new(),
     };
@@ -57,7 +64,7 @@ fn genesis(protocol: &str) -> Genesis {
         limits: Limits { checkpoint_interval: 4, window: 8, ..Limits::default() },
         organizations: (0..4).map(|id| format!("o{id}")).collect(),
         membership: Membership { epoch: Epoch(0), first: 0, members: (0..4).map(member).collect() },
-        clients: vec![client],
+        clients: CLIENTS.into_iter().enumerate().map(client).collect(),
     }
 }
 
@@ -116,7 +123,22 @@ impl Folder {
     }
 
     pub(super) fn verify(&self, bookmark: Option<&Bookmark>) -> Result<Verified, ArchiveError> {
-        crate::verify(&mut self.open(), &self.genesis, bookmark, &[], &|_, _| {})
+        let known = Known { bookmark, ..Known::default() };
+        crate::verify(&mut self.open(), &self.genesis, known, &|_, _| {})
+    }
+
+    /// Verifies it as the command does, which compares it with the last passed check.
+    pub(super) fn check(&self, bookmark: Option<&Bookmark>) -> Result<Verified, ArchiveError> {
+        let (mut archive, mut memory) =
+            (Archive::open(self.store(), &self.genesis)?, self.memory());
+        let known = Known { memory: Some(&memory), bookmark, pins: &[] };
+        let verified = crate::verify(&mut archive, &self.genesis, known, &|_, _| {})?;
+        memory.keep(&verified.bookmark.seen).unwrap();
+        Ok(verified)
+    }
+
+    pub(super) fn memory(&self) -> Memory {
+        Memory::in_file(self.directory.path().join("memory")).unwrap()
     }
 
     fn archiver(&self, ledger: LedgerHandle<MemoryStorage>) -> Archiver<MemoryStorage> {
@@ -133,10 +155,16 @@ impl Folder {
 
 pub(super) struct Replica {
     genesis: Arc<Genesis>,
-    storage: Arc<MemoryStorage>,
+    pub(super) storage: Arc<MemoryStorage>,
     host: LedgerHost<MemoryStorage, KeyValueStore, u8>,
-    ledger: LedgerHandle<MemoryStorage>,
-    archiver: Archiver<MemoryStorage>,
+    pub(super) ledger: LedgerHandle<MemoryStorage>,
+    pub(super) archiver: Archiver<MemoryStorage>,
+    /// The seed of each voter's key.
+    voters: [u8; 4],
+    /// The seeds of the keys that have a session.
+    sessions: BTreeSet<u8>,
+    /// How many clients take turns at writing.
+    pub(super) writers: usize,
     /// The byte that its writes repeat. Another one makes another history.
     pub(super) value: u8,
     /// The lowest of the three replicas that sign its certificates.
@@ -157,7 +185,18 @@ impl Replica {
         let (ledger, archiver) = (executor.reader(), folder.archiver(executor.reader()));
         let mut host = LedgerHost::new(executor, Arc::new(Reads::new(0)));
         host.handle(LedgerTask::Consent(Box::new(consent(0, &genesis)))).unwrap();
-        Self { genesis, storage, host, ledger, archiver, value: 0, first_signer: 0 }
+        Self {
+            genesis,
+            storage,
+            host,
+            ledger,
+            archiver,
+            voters: [0, 1, 2, 3],
+            sessions: BTreeSet::new(),
+            writers: 1,
+            value: 0,
+            first_signer: 0,
+        }
     }
 
     pub(super) fn restart(&mut self, folder: &Folder) {
@@ -198,52 +237,109 @@ impl Replica {
         self.host.handle(LedgerTask::Prune(Sequence(floor))).unwrap();
     }
 
-    pub(super) fn grow_to(&mut self, height: u64) {
-        for height in self.ledger.height().unwrap().0 + 1..=height {
-            let epoch = Epoch(u64::from(height > SWITCH));
-            let committed = Committed {
-                sequence: Sequence(height),
-                epoch,
-                batch: Arc::new(self.batch(height)),
-                proof: vec![self.first_signer; 8],
-            };
-            self.host.handle(LedgerTask::Commit(Box::new(committed))).unwrap();
-            while let Some(output) = self.host.poll().unwrap() {
-                if let LedgerOutput::Checkpoint(job) = output {
-                    self.certify(epoch, &job);
-                }
+    /// Does at once what an idle archiver does each minute.
+    pub(super) fn probe(&mut self) -> Result<(), ArchiveError> {
+        if let Some(writer) = &mut self.archiver.writer {
+            writer.probed = Instant::now() - PROBE_INTERVAL;
+        }
+        self.archiver.step().map(drop)
+    }
+
+    pub(super) fn height(&self) -> u64 {
+        self.ledger.height().unwrap().0
+    }
+
+    pub(super) fn grow_to(&mut self, last: u64) {
+        for height in self.height() + 1..=last {
+            let client = CLIENTS[height as usize % self.writers];
+            if height == SWITCH {
+                let consents = (0..4).map(|id| consent(id, &self.genesis)).collect();
+                self.append(
+                    Some(Change::Version(Switch { version: ClusterVersion::NEWEST, consents })),
+                    None,
+                );
+            } else if !self.open_session(client) {
+                self.submit(
+                    client,
+                    Transaction::put(format!("k{}", height % 50), vec![self.value; 200]).encode(),
+                );
             }
         }
     }
 
-    fn batch(&self, height: u64) -> Batch {
-        let (time, cluster, version) =
-            (Timestamp(height), self.genesis.cluster(), ClusterVersion::NEWEST);
-        let body = match height {
-            1 => RequestBody::OpenSession { opened: 0, close: None, nonce: [7; 16] },
-            SWITCH => {
-                let consents = (0..4).map(|id| consent(id, &self.genesis)).collect();
-                return Batch::new(
-                    time,
-                    false,
-                    Some(Change::Version(Switch { version, consents })),
-                    Vec::new(),
-                );
-            }
-            _ => RequestBody::Submit {
-                session: SessionId(1),
-                number: RequestNumber(height),
-                acknowledged: RequestNumber(height - 1),
-                operations: Transaction::put(format!("k{}", height % 50), vec![self.value; 200])
+    /// Gives a voter another key, through its owner. This ends the epoch.
+    pub(super) fn rotate(&mut self, id: u8) {
+        let (old, owner) = (self.voters[usize::from(id)], 200 + id);
+        let join = |seed| Join::sign(&key(seed), &format!("o{id}"), None);
+        if !self.sessions.contains(&owner) {
+            self.open_session(old);
+            self.submit(
+                old,
+                Operation::Notice(Notice::Owner { number: 1, owner: Box::new(join(owner)) })
                     .encode(),
-            },
-        };
-        let request = SignedRequest::sign(
-            &Request { client: key(CLIENT).public(), body },
-            &key(CLIENT),
-            &cluster,
+            );
+            self.open_session(owner);
+        }
+        let (replica, key) = (ReplicaId(id.into()), Some(join(old + 4)));
+        self.submit(
+            owner,
+            Operation::ChangeReplica { replica, key, address: None, client_address: None }.encode(),
         );
-        Batch::new(time, false, None, vec![Arc::new(request)])
+        let pending = self.host.executor().roster().pending.remove(0);
+        self.append(Some(Change::Configure(pending)), None);
+        self.voters[usize::from(id)] += 4;
+    }
+
+    /// Returns whether that has taken a block.
+    fn open_session(&mut self, seed: u8) -> bool {
+        let is_new = self.sessions.insert(seed);
+        if is_new {
+            self.append(
+                None,
+                Some((seed, RequestBody::OpenSession { opened: 0, close: None, nonce: [7; 16] })),
+            );
+        }
+        is_new
+    }
+
+    fn submit(&mut self, seed: u8, operations: Vec<u8>) {
+        let (number, acknowledged) =
+            (RequestNumber(self.height() + 1), RequestNumber(self.height()));
+        self.append(
+            None,
+            Some((
+                seed,
+                RequestBody::Submit { session: SessionId(1), number, acknowledged, operations },
+            )),
+        );
+    }
+
+    fn append(&mut self, change: Option<Change>, request: Option<(u8, RequestBody)>) {
+        let (height, epoch) =
+            (self.height() + 1, self.host.executor().registry().membership().epoch);
+        let signed = request.map(|(seed, body)| {
+            Arc::new(SignedRequest::sign(
+                &Request { client: key(seed).public(), body },
+                &key(seed),
+                &self.genesis.cluster(),
+            ))
+        });
+        // A key can be rotated only once a day.
+        let days = self.voters.iter().map(|it| u64::from(it / 4)).sum::<u64>();
+        let time = Timestamp(height + days * 24 * 3_600_000);
+        let batch = Arc::new(Batch::new(time, false, change, Vec::from_iter(signed)));
+        let committed = Committed {
+            sequence: Sequence(height),
+            epoch,
+            batch,
+            proof: vec![self.first_signer; 8],
+        };
+        self.host.handle(LedgerTask::Commit(Box::new(committed))).unwrap();
+        while let Some(output) = self.host.poll().unwrap() {
+            if let LedgerOutput::Checkpoint(job) = output {
+                self.certify(epoch, &job);
+            }
+        }
     }
 
     fn certify(&mut self, epoch: Epoch, job: &CheckpointJob) {
@@ -257,7 +353,11 @@ impl Replica {
         let vote = |id: u8| {
             let vote =
                 CheckpointVote { checkpoint: checkpoint.clone(), replica: ReplicaId(id.into()) };
-            (vote.replica, Signed::sign(vote, &key(id), &self.genesis.cluster()).signature)
+            (
+                vote.replica,
+                Signed::sign(vote, &key(self.voters[usize::from(id)]), &self.genesis.cluster())
+                    .signature,
+            )
         };
         let signatures = (self.first_signer..)
             .take(self.genesis.sizes().checkpoint_signatures())

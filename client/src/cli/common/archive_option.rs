@@ -1,7 +1,7 @@
 //! The options by which a command reads an archive in place of the cluster.
 
 use clap::Args;
-use conclave_archive::{Access, Archive, ArchiveError, Store};
+use conclave_archive::{Access, Archive, ArchiveError, Memory, Store};
 use conclave_config::archive::Location;
 use conclave_config::genesis;
 use conclave_consensus::common::membership::Genesis;
@@ -50,10 +50,15 @@ impl ArchiveOption {
 }
 
 impl ArchiveSource {
-    /// This blocks.
+    /// Compares it with what this user's last `archive verify` has seen. This blocks.
     pub(crate) fn open(&self) -> Result<Archive, Failure> {
-        let store = Store::open(&self.location, &Access::default());
-        store.and_then(|it| Archive::open(it, &self.genesis)).map_err(|error| self.failed(&error))
+        let open = || {
+            let mut archive =
+                Archive::open(Store::open(&self.location, &Access::default())?, &self.genesis)?;
+            Memory::of(&archive)?.map_or(Ok(()), |it| it.check_end(&mut archive))?;
+            Ok(archive)
+        };
+        open().map_err(|error| self.failed(&error))
     }
 
     pub(crate) fn failed(&self, error: &ArchiveError) -> Failure {

@@ -146,7 +146,7 @@ impl StateFile {
                     match SavedSeal::parse(line).filter(|_| self.seals.len() < SEAL_LINES_MAX) {
                         Some(seal) => self.seals.push(seal),
                         None => {
-                            break "expected a key and a value in UTF-8, or an unaltered seal, as `conclave-node recover` and `snapshot export` write them";
+                            break "expected a key and a value in UTF-8, or an unaltered seal, as `conclave-node recover` and `snapshot export` write them; in place of `export --at`, run `conclave-node archive replay --until`";
                         }
                     }
                 }

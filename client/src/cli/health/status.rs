@@ -38,8 +38,12 @@ impl Status {
                 table(rows, sizes, Algorithm::of(client.genesis()).view_or_term()).print()?;
                 print(survey.text().as_bytes())?;
                 print(
-                    String::from_iter(rows.iter().chain(&survey.learners).filter_map(archive_line))
-                        .as_bytes(),
+                    String::from_iter(
+                        rows.iter()
+                            .chain(&survey.learners)
+                            .filter_map(|row| archive_line(row, reached(rows, sizes))),
+                    )
+                    .as_bytes(),
                 )?;
                 tell_reasons(rows);
                 tell_reasons(&survey.learners);
@@ -60,17 +64,21 @@ impl Status {
     }
 }
 
-/// Says how far a replica's archive is, if it has one.
-fn archive_line(row: &DetailedStatus) -> Option<String> {
+/// Says how far a replica's archive is, if it has one. The replica may itself be behind the height that the cluster has `reached`.
+fn archive_line(row: &DetailedStatus, reached: u64) -> Option<String> {
     let (archive, status) =
         (row.details.as_ref()?.archive.as_ref()?, row.replica.status.as_ref().ok()?);
-    let mut parts = Vec::from_iter(archive.height.map(|height| format!("up to block {height}")));
-    if let Some((height, since)) = archive.height.zip(archive.behind_since) {
-        parts.push(format!(
-            "{} behind since {}",
-            status.height.0.saturating_sub(height.0),
-            date(since)
-        ));
+    let mut parts = Vec::new();
+    if let Some(height) = archive.height {
+        parts.push(format!("up to block {height}"));
+        let blocks = status.height.0.max(reached).saturating_sub(height.0);
+        parts.extend(match archive.behind_since.map(date) {
+            Some(_) if blocks == 0 && archive.snapshot.is_none() => {
+                Some("behind until its first snapshot is saved".to_owned())
+            }
+            Some(since) => Some(format!("{blocks} behind since {since}")),
+            None => (blocks > 0).then(|| format!("{blocks} behind, as its replica is")),
+        });
     }
     parts.extend(
         archive

@@ -98,7 +98,7 @@ pub(crate) async fn spooled(
     }
     if unattributed > 0 {
         warn(&format!(
-            "rows of the archive's snapshot, which has no authors or times: {}; `conclave history --prefix --archive URL` lists those",
+            "rows that are older than the archive's first block, and so have no authors or times: {}; an earlier archive may have those",
             thousands(unattributed)
         ));
     }

@@ -12,6 +12,7 @@ use super::{ProofFault, Receipt, ReceiptError, RequestFacts, certify, members_up
 use crate::common::epoch_chain::EpochChain;
 use crate::common::membership::{ClientEntry, Genesis};
 use crate::common::message::BlockHeader;
+use crate::common::message::SignedRequest;
 use crate::common::outcome::Outcome;
 use crate::common::proven_header::ProvenHeader;
 use crate::common::{tagged, wire};
@@ -82,21 +83,26 @@ impl Receipt {
         }
     }
 
-    /// Whether the result shows that the key was a client's at the time. A client never changes its organization, so
-    /// its row in any state tells it. But the same key may be an owner of another organization before or afterwards.
     fn ran_as_client(&self) -> bool {
-        let outcome = wire::decode(&self.result, wire::FRAME_BYTES_MAX);
-        let governs = self.request.has_tag(tagged::GOVERNANCE) && !mistake!("vote-of-a-client");
-        // Before cluster version 4 such a request was a client's malformed transaction, so only its result tells.
-        let is_extended = |result| {
-            let is_tagged = |tag| tagged::body(tag, result).is_some();
-            self.request.has_tag(tagged::EXTENDED_GOVERNANCE)
-                && (is_tagged(tagged::EXTENDED_GOVERNANCE) || is_tagged(tagged::GOVERNANCE))
-        };
-        matches!(&outcome, Ok(Outcome::Executed(result)) if !is_extended(result))
-            && !governs
-            && !self.request.has_tag(tagged::LEASES)
+        ran_as_client(&self.request, &self.result)
     }
+}
+
+/// Whether the result shows that the request's key was a client's at the time. A client never changes its organization, so
+/// its row in any state tells it. But the same key may be an owner of another organization before or afterwards.
+#[must_use]
+pub fn ran_as_client(request: &SignedRequest, result: &[u8]) -> bool {
+    let outcome = wire::decode(result, wire::FRAME_BYTES_MAX);
+    let governs = request.has_tag(tagged::GOVERNANCE) && !mistake!("vote-of-a-client");
+    // Before cluster version 4 such a request was a client's malformed transaction, so only its result tells.
+    let is_extended = |result| {
+        let is_tagged = |tag| tagged::body(tag, result).is_some();
+        request.has_tag(tagged::EXTENDED_GOVERNANCE)
+            && (is_tagged(tagged::EXTENDED_GOVERNANCE) || is_tagged(tagged::GOVERNANCE))
+    };
+    matches!(&outcome, Ok(Outcome::Executed(result)) if !is_extended(result))
+        && !governs
+        && !request.has_tag(tagged::LEASES)
 }
 
 impl CertifiedReceipt {

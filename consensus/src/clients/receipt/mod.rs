@@ -41,7 +41,7 @@ pub(super) mod token_file;
 mod value;
 
 pub use any::AnyReceipt;
-pub use certified::{CertifiedReceipt, HEADERS_MAX, RowKind};
+pub use certified::{CertifiedReceipt, HEADERS_MAX, RowKind, ran_as_client};
 pub use demand::{Demand, DemandError, SignerCount};
 pub use disclosure::Disclosure;
 pub use endorsed::EndorsedReceipt;

@@ -138,6 +138,12 @@ impl<S: Storage, M: StateMachine> Replay<S, M> {
         self.executor.registry()
     }
 
+    /// The storage with the state after the last block.
+    #[must_use]
+    pub fn storage(&self) -> &S {
+        &self.state.storage
+    }
+
     /// The root of the state at the last checkpoint; zeros before the first.
     #[must_use]
     pub fn state_root(&self) -> Digest {

@@ -4,6 +4,7 @@ use super::Place;
 use crate::commands::ledger::{Home, unreadable};
 use crate::commands::{CommandError, tell};
 use crate::storage::OpenError;
+use conclave_archive::Found;
 use conclave_config::ExitCode;
 use conclave_config::archive::Location;
 use conclave_config::files::sync_parent;
@@ -29,33 +30,42 @@ impl Init {
     pub(super) fn run(self) -> Result<Vec<(&'static str, Value)>, CommandError> {
         let (home, place) = (Home::load(&self.home)?, Place::of_home(&self.home)?);
         let (cluster, store) = (home.genesis.cluster(), || place.store(Some(&self.home)));
-        let existing = match &place.0 {
-            Location::Folder(path) if !path.exists() => None,
+        let found = match &place.0 {
+            Location::Folder(path) if !path.exists() => Found::Nothing,
             Location::Folder(_) | Location::Bucket { .. } => {
-                conclave_archive::resume(&store()?, cluster).map_err(|it| place.fault(it))?
+                conclave_archive::find(&store()?, cluster).map_err(|it| place.fault(it))?
             }
         };
-        let first = if let Some(first) = existing {
-            tell(
-                "this archive has blocks already, and goes on; for a new one, name another place in node.toml",
-            );
+        let first = if let Found::Archive(first) = found {
             first
         } else {
-            let wanted = self.first_block(&home)?;
+            let wanted = self.first_block(&home, found)?;
             if let Location::Folder(path) = &place.0 {
                 make_folder(path)?;
             }
             conclave_archive::init(&store()?, cluster, wanted).map_err(|it| place.fault(it))?
         };
+        if found != Found::Nothing {
+            tell(
+                "this archive has blocks already, and goes on; for a new one, name another place in node.toml",
+            );
+        }
+        if home.is_running {
+            tell(
+                "the replica is running; restart it now, unless it has started with this archive in its settings",
+            );
+        }
         Ok(vec![
             ("archive", json!(place.0.to_string())),
             ("cluster", json!(cluster)),
             ("first_block", json!(first)),
-            ("new", json!(existing.is_none())),
+            ("new", json!(found == Found::Nothing)),
         ])
     }
 
-    fn first_block(&self, home: &Home) -> Result<Sequence, CommandError> {
+    /// The lowest block that the store or the replica has. The replica uploads those that the store lacks.
+    fn first_block(&self, home: &Home, found: Found) -> Result<Sequence, CommandError> {
+        let stored = if let Found::Unmarked(first) = found { first } else { Sequence(u64::MAX) };
         let ledger = match home.ledger() {
             Err(CommandError::Open(OpenError::Missing { .. })) => return Ok(Sequence(1)),
             opened => opened?,
@@ -64,7 +74,7 @@ impl Init {
             (floor(&ledger).map_err(unreadable)?, lowest(&ledger).map_err(unreadable)?);
         // A transferred state comes with only the header of its block.
         let is_whole = lowest == Sequence(1) || stored_block(&ledger, lowest).is_ok();
-        let first = if is_whole { lowest } else { lowest.next() };
+        let first = if is_whole { lowest } else { lowest.next() }.min(stored);
         if first == Sequence(1) || self.without_old_blocks {
             return Ok(first);
         }
@@ -74,7 +84,7 @@ impl Init {
             "the replica has pruned them; if it has an archive already, check that this is its place and that its disk is mounted"
         };
         let message = format!(
-            "a new archive would lack the blocks below {first}: {advice}, or add --without-old-blocks"
+            "the archive would lack the blocks below {first}: {advice}, or add --without-old-blocks"
         );
         Err(CommandError::new(ExitCode::Refused, message))
     }

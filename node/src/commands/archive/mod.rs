@@ -7,13 +7,14 @@ mod verify;
 use super::CommandError;
 use super::ledger::{Output, print};
 use super::snapshot_input::progress_bar;
-use conclave_archive::{Access, Archive, ArchiveError, Store};
+use conclave_archive::{Access, Archive, ArchiveError, Memory, Store};
 use conclave_config::archive::{CREDENTIALS_FILE_NAME, Location};
 use conclave_config::home::node_config::NodeConfig;
 use conclave_config::home::node_config::NodeSettings;
 use conclave_config::{ExitCode, genesis};
 use conclave_consensus::common::membership::Genesis;
 use indicatif::ProgressBar;
+use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
 /// Begins, checks and replays archives.
@@ -40,7 +41,7 @@ enum ArchiveCommand {
     Init(init::Init),
     /// Check an archive against the genesis, without executing its blocks.
     Verify(verify::Verify),
-    /// Execute an archive's blocks again, list their decisions, and save the state that they lead to.
+    /// Execute an archive's blocks again, list their decisions, and save the state after any of them.
     Replay(replay::Replay),
 }
 
@@ -63,6 +64,8 @@ struct Opened {
     archive: Archive,
     genesis: Genesis,
     place: Place,
+    /// `None` if the user has no directory for it.
+    memory: Option<Memory>,
 }
 
 /// The location of an archive, which begins each sentence about it.
@@ -96,7 +99,8 @@ impl Source {
         };
         let archive = Archive::open(place.store(self.home.as_deref())?, &genesis)
             .map_err(|it| place.fault(it))?;
-        Ok(Opened { archive, genesis, place })
+        let memory = Memory::of(&archive).map_err(|it| place.fault(it))?;
+        Ok(Opened { archive, genesis, place, memory })
     }
 }
 
@@ -115,6 +119,11 @@ impl Place {
         let mut access = Access::default();
         access.credentials = home.map(|it| it.join(CREDENTIALS_FILE_NAME));
         Store::open(&self.0, &access).map_err(|it| self.fault(it))
+    }
+
+    /// A failure that lies in the archive's content.
+    fn error(&self, why: impl Display) -> CommandError {
+        CommandError::new(ExitCode::Error, format!("{}: {why}", self.0))
     }
 
     fn fault(&self, error: ArchiveError) -> CommandError {

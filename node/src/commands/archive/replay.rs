@@ -1,78 +1,97 @@
-//! `archive replay`: audits an archive's blocks as `ledger audit` does an export's, and saves the state that they lead to.
+//! `archive replay`: audits an archive's blocks as `ledger audit` does an export's, and saves the state after any of them.
 
 use super::{Opened, Source, bar};
 use crate::commands::ledger::decisions::Decisions;
 use crate::commands::ledger::start::Start;
-use crate::commands::ledger::{Output, print, scratch};
+use crate::commands::ledger::{Output, print, scratch, write_state};
 use crate::commands::snapshot_input::{BUFFER_BYTES, fault, secret};
-use crate::commands::{CommandError, create_output, unwritable};
+use crate::commands::{ACCEPT_INCOMPLETE, CommandError, create_output, unwritable};
 use crate::machine::Machine;
 use crate::new_file::NewFile;
 use crate::storage::{RocksStorage, SharedResources};
-use conclave_archive::{ArchiveError, Listed};
+use conclave_archive::{ArchiveError, Listed, Step};
 use conclave_config::program::streams::{remarks, takes_standard_output};
+use conclave_config::program::when::{When, Zone};
 use conclave_config::{ExitCode, date};
-use conclave_consensus::common::message::CheckpointCertificate;
+use conclave_consensus::common::message::{BlockHeader, CheckpointCertificate};
 use conclave_consensus::common::types::{Epoch, Sequence};
 use conclave_consensus::execution::executor;
 use conclave_consensus::execution::ledger::{Chain, StoredBlock, epoch_ends, stored_block};
+use conclave_consensus::execution::past::Moment;
 use conclave_consensus::execution::snapshot_file::{self, Chunks, SnapshotError};
 use conclave_consensus::execution::staging::TransferTarget;
+use conclave_crypto::Digest;
 use conclave_crypto::keys::KeyCache;
 use serde_json::json;
-use std::io::{self, BufReader, Write};
+use std::io::{self, BufReader, BufWriter, Write};
 use std::path::{Path, PathBuf};
 
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct Replay {
     #[command(flatten)]
     source: Source,
-    /// Begin at the state in this snapshot file [default: at the archive's newest snapshot].
+    /// Begin at the state in this snapshot file [default: at the archive's last snapshot before the end].
     #[arg(long, value_name = "FILE")]
     from: Option<PathBuf>,
     /// Begin with the first block.
     #[arg(long, conflicts_with = "from")]
     from_genesis: bool,
-    /// Save the last state in this new snapshot file; - is standard output.
+    /// End with this day, time or block: 2026-12-31, 2026-12-31T17:00, block:N, or now. --out then writes a state file for
+    /// `conclave propose recover`.
+    #[arg(long, value_name = "WHEN", value_parser = When::parse)]
+    until: Option<When>,
+    /// The time zone of --until, such as Europe/Berlin [default: UTC].
+    #[arg(long, value_name = "ZONE", value_parser = Zone::parse, requires = "until")]
+    zone: Option<Zone>,
+    /// Save the last state in this new file: a snapshot, or with --until a state file; - is standard output.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
+    /// End as high as the blocks lead and a snapshot can be saved, although the archive has a later state.
+    #[arg(long, conflicts_with = "until")]
+    accept_incomplete: bool,
 }
 
 type State = executor::Replay<RocksStorage, Machine>;
 
-/// A state that a quorum has certified, with its block if that is at hand.
-type Reached = (TransferTarget, Option<StoredBlock>);
+/// The last block of a replay.
+struct Reached {
+    header: BlockHeader,
+    /// The certificate of its state, if the archive has one.
+    certificate: Option<CheckpointCertificate>,
+    /// `None` if a snapshot has only its header.
+    block: Option<StoredBlock>,
+}
 
 impl Replay {
     pub(super) fn run(self, output: Output) -> Result<(), CommandError> {
+        if self.until.is_some()
+            && self.out.as_ref().is_some_and(|it| it.extension() == Some("snapshot".as_ref()))
+        {
+            let message = "--until saves a state file and no snapshot, which needs a checkpoint's certificate; give --out a name such as state.jsonl";
+            return Err(CommandError::new(ExitCode::InvalidInput, message));
+        }
         let mut opened = self.source.open()?;
         let file = self
             .out
             .as_deref()
             .map(|path| Ok::<_, CommandError>((path, create_output(path, &[])?)))
             .transpose()?;
+        let wanted = self.wanted_end(&mut opened)?;
         let (_directory, mut state) =
             scratch::create(&opened.genesis, &SharedResources::default())?;
-        let (start, began) = self.begin(&mut opened, &mut state)?;
+        let (start, began) = self.begin(&mut opened, wanted, &mut state)?;
         let (from, mut decisions) = (state.height(), Decisions::after_those_of(state.registry()));
-        let reached = match (last_checkpoint(&mut opened, from)?, &start) {
-            (Some(end), _) => {
-                execute(&mut opened, start.as_ref(), end, &mut state, &mut decisions)?
-            }
-            (None, Some(start)) => (start.target.clone(), stored_block(&start.ledger, from).ok()),
-            (None, None) => {
-                let message = format!(
-                    "{}: the archive has no checkpoint yet; try again when its replica has caught up",
-                    opened.place.0
-                );
-                return Err(CommandError::new(ExitCode::Error, message));
-            }
+        let end = self.reachable_end(&mut opened, from, wanted)?;
+        let reached = match start.as_ref().filter(|_| end == from) {
+            None => execute(&mut opened, start.as_ref(), end, &mut state, &mut decisions)?,
+            Some(Start { target, ledger, .. }) => Reached {
+                header: target.header.clone(),
+                certificate: Some(target.certificate.clone()),
+                block: stored_block(ledger, from).ok(),
+            },
         };
-        let (header, root) = (reached.0.header.clone(), reached.0.state_root());
-        if let Some((path, mut file)) = file {
-            save(&opened, &state, reached, path, &mut file)?;
-            file.finish(NewFile::finish).map_err(|error| unwritable(path, &error))?;
-        }
+        let header = reached.header.clone();
+        let root = reached.certificate.as_ref().map(|it| it.checkpoint.state_root);
         let mut facts = vec![
             ("began_at", json!(began)),
             ("snapshot_height", json!(start.as_ref().map(Start::height))),
@@ -80,9 +99,22 @@ impl Replay {
             ("height", json!(header.height)),
             ("time", json!(date(header.timestamp))),
             ("hash", json!(header.hash())),
-            ("state_root", json!(root)),
+            // With crash faults, the end of an epoch names no root.
+            ("state_root", json!(root.filter(|it| *it != Digest::ZERO))),
             ("certified", json!(opened.genesis.faults().replicas_may_lie())),
         ];
+        if let Some((path, file)) = file {
+            let mut file = BufWriter::with_capacity(BUFFER_BYTES, file);
+            if self.until.is_some() {
+                let counts = write_state(state.storage(), opened.genesis.cluster(), &mut file)?;
+                facts.push(("keys", json!(counts.written)));
+                facts.extend(counts.left_out_facts());
+            } else {
+                save(&opened, &state, reached, path, &mut file)?;
+            }
+            let finish = || file.into_inner()?.finish(NewFile::finish);
+            finish().map_err(|error| unwritable(path, &error))?;
+        }
         let takes_stdout = self.out.as_deref().is_some_and(takes_standard_output);
         let mut out: Box<dyn Write> =
             if takes_stdout { Box::new(remarks()) } else { Box::new(io::stdout()) };
@@ -93,15 +125,79 @@ impl Replay {
         Ok(decisions.list.iter().try_for_each(|decision| writeln!(out, "{decision}"))?)
     }
 
-    /// Moves the state to a snapshot, unless it begins at the genesis. Returns words for that start.
+    /// The block that `--until` names, or else the newest one whose state the archive has.
+    fn wanted_end(
+        &self,
+        Opened { archive, place, memory, .. }: &mut Opened,
+    ) -> Result<Sequence, CommandError> {
+        let (zone, until) =
+            (self.zone.clone().unwrap_or_default(), self.until.unwrap_or(When::Now));
+        let moment = until.end(&zone)?;
+        memory.iter().try_for_each(|it| it.check_end(archive)).map_err(|it| place.fault(it))?;
+        let newest = archive.newest_state().map_err(|it| place.fault(it))?;
+        let newest = newest.ok_or_else(|| {
+            place.error("the archive has no block yet; try again when its replica has caught up")
+        })?;
+        match moment {
+            Moment::Now => Ok(newest),
+            Moment::After(height) if height <= newest => Ok(height),
+            Moment::After(height) => Err(place.error(format!(
+                "the archive ends with block {newest}, below block {height}; `now` stands for its end"
+            ))),
+            Moment::Before(time) => match archive.around(time).map_err(|it| place.fault(it))? {
+                (Some(before), _) => Ok(before.height),
+                (None, first) => Err(place.error(format!("the ledger begins at {}, after {until}", zone.show(first.timestamp)))),
+            },
+        }
+    }
+
+    /// The block with which a replay from the state at `from` ends. It is below `wanted` only if the user has accepted that.
+    fn reachable_end(
+        &self,
+        Opened { archive, place, .. }: &mut Opened,
+        from: Sequence,
+        wanted: Sequence,
+    ) -> Result<Sequence, CommandError> {
+        let last = archive.claimed_height().map_err(|it| place.fault(it))?.unwrap_or_default();
+        let mut end = wanted.min(last).max(from);
+        let or_accept =
+            if self.until.is_none() { format!(", or {ACCEPT_INCOMPLETE}") } else { String::new() };
+        if end < wanted && !self.accept_incomplete {
+            let newest = archive.newest_state().map_err(|it| place.fault(it))?.unwrap_or_default();
+            return Err(place.error(format!(
+                "the blocks end with block {last}, and only a snapshot has the later state of block {newest}; to begin at that one, name neither a start nor an earlier end{or_accept}"
+            )));
+        }
+        if self.out.is_some() && self.until.is_none() {
+            let checkpoint =
+                archive.last_checkpoint(from, end).map_err(|it| place.fault(it))?.unwrap_or(from);
+            if checkpoint < end && !self.accept_incomplete {
+                return Err(place.error(format!(
+                    "a snapshot needs a checkpoint, so it would lack the blocks from {} to {end}; save their state with `--until now`, try again when the archive has caught up{or_accept}",
+                    checkpoint.next()
+                )));
+            }
+            end = checkpoint;
+        }
+        if end == Sequence(0) {
+            return Err(place.error(
+                "the archive has no checkpoint yet; try again when its replica has caught up",
+            ));
+        }
+        Ok(end)
+    }
+
+    /// Moves the state to a snapshot at or below `end`, unless it begins at the genesis. Returns words for that start.
     fn begin(
         &self,
         opened: &mut Opened,
+        end: Sequence,
         state: &mut State,
     ) -> Result<(Option<Start>, String), CommandError> {
-        let Opened { archive, genesis, place } = opened;
-        let newest = archive.snapshots().map_err(|it| place.fault(it))?.pop();
-        let (start, name) = match (&self.from, newest.filter(|_| !self.from_genesis)) {
+        let Opened { archive, genesis, place, .. } = opened;
+        let is_chosen = self.from_genesis || self.from.is_some();
+        let listed = if is_chosen { Ok(None) } else { archive.snapshot_below(end) };
+        let (start, name) = match (&self.from, listed.map_err(|it| place.fault(it))?) {
             (Some(file), _) => (Start::of_file(file, genesis, state)?, file.display().to_string()),
             (None, Some(listed @ Listed { bytes: length, .. })) => {
                 let ((name, bytes), bar) = (archive.snapshot(listed), bar());
@@ -122,49 +218,31 @@ impl Replay {
                         place.fault(ArchiveError::of_snapshot(&name, error))
                     })
                 };
-                (Start::of_snapshot(restore, genesis, state)?, name)
+                let start = Start::of_snapshot(restore, genesis, state)?;
+                listed.check_height(start.height()).map_err(|it| place.fault(it))?;
+                (start, name)
             }
             (None, None) => return Ok((None, "the genesis".to_owned())),
         };
-        let height = archive.claimed_height().map_err(|it| place.fault(it))?.unwrap_or_default();
-        if start.height() > newest.map_or(height, |it| it.height.max(height)) {
-            let message = format!(
-                "{}: the archive ends with block {height}, below block {} of {name}",
-                place.0,
+        if start.height() > end {
+            let what = if self.until.is_some_and(|it| it != When::Now) {
+                "--until"
+            } else {
+                "the archive"
+            };
+            return Err(place.error(format!(
+                "{what} ends with block {end}, below block {} of {name}",
                 start.height()
-            );
-            return Err(CommandError::new(ExitCode::Error, message));
+            )));
         }
-        if (archive.first_block()..=height).contains(&start.height()) {
-            archive.check_header(&start.target.header, &name).map_err(|it| place.fault(it))?;
+        if archive.claimed_height().map_err(|it| place.fault(it))? >= Some(start.height()) {
+            archive.check_state(&start.target.header, &name).map_err(|it| place.fault(it))?;
         }
         for end in epoch_ends(&start.ledger, Epoch(0), usize::MAX).map_err(scratch::refused)? {
             state.keep_end(end).map_err(scratch::refused)?;
         }
         Ok((Some(start), name))
     }
-}
-
-/// The highest block above `from` whose state the archive certifies.
-fn last_checkpoint(
-    Opened { archive, place, .. }: &mut Opened,
-    from: Sequence,
-) -> Result<Option<Sequence>, CommandError> {
-    let mut search = || {
-        let mut height = archive.claimed_height()?.unwrap_or_default();
-        while height > from {
-            let segment = archive.segment_with(height)?;
-            if segment.closing_certificate().is_some() {
-                return Ok(Some(height));
-            }
-            height = segment.first().height.minus(1);
-            if height < archive.first_block() {
-                break;
-            }
-        }
-        Ok(None)
-    };
-    search().map_err(|it| place.fault(it))
 }
 
 /// Checks the clients' signatures in the blocks up to `end`, and executes them.
@@ -175,7 +253,7 @@ fn execute(
     state: &mut State,
     decisions: &mut Decisions,
 ) -> Result<Reached, CommandError> {
-    let Opened { archive, genesis, place } = opened;
+    let Opened { archive, genesis, place, .. } = opened;
     let (cluster, keys) = (genesis.cluster(), KeyCache::default());
     // A checkpoint proves more than a commit certificate, which no hash covers. A store must not be able to fail the audit by altering one.
     let mut chain = Chain::new(genesis, &|_, _| Ok(()));
@@ -192,54 +270,43 @@ fn execute(
     };
     let (from, bar) = (state.height(), bar());
     bar.set_length(end.0 - from.0);
-    let mut segment = archive.segment_with(from.next()).map_err(|it| place.fault(it))?;
-    loop {
-        let wrong = |height, why| {
-            CommandError::new(
-                ExitCode::Error,
-                format!("{}: block {height} of {} fails its audit: {why}", place.0, segment.name()),
-            )
-        };
-        for block in segment.blocks().iter().filter(|it| it.header.height > from) {
-            let (height, epoch) = (block.header.height, block.header.epoch);
-            let ended = (block.header.next_epoch != epoch)
-                .then(|| archive.epoch_end(epoch))
-                .transpose()
-                .map_err(|it| place.fault(it))?;
-            let closing = segment.closing_certificate().filter(|it| it.checkpoint.height == height);
-            let certificate = closing.or(ended.as_ref().map(|it| &it.certificate));
-            check(block, certificate).map_err(|why| wrong(height, why))?;
+    let mut reached = None;
+    let executed =
+        archive.steps((from, end), |Step { block, segment, certificate, end: ended, .. }| {
+            let height = block.header.height;
+            let wrong = |why| {
+                place.error(format!("block {height} of {} fails its audit: {why}", segment.name()))
+            };
+            check(block, certificate).map_err(wrong)?;
             decisions.before(block, state.registry());
             let difference = state.execute(block, certificate).map_err(scratch::refused)?;
             if let Some(why) = state.why_lacking(height) {
                 return Err(CommandError::new(ExitCode::InvalidInput, why));
             }
-            difference.map_or(Ok(()), |why| Err(wrong(height, why)))?;
+            difference.map_or(Ok(()), |why| Err(wrong(why)))?;
             decisions.after(block, state.registry());
-            ended.map_or(Ok(()), |it| state.keep_end(it)).map_err(scratch::refused)?;
-            if let Some(certificate) = closing.filter(|_| height >= end) {
-                let target = TransferTarget {
-                    header: block.header.clone(),
-                    certificate: certificate.clone(),
-                };
-                return Ok((target, Some(block.clone())));
+            ended.map_or(Ok(()), |it| state.keep_end(it.clone())).map_err(scratch::refused)?;
+            if height == end {
+                let (header, certificate) = (block.header.clone(), certificate.cloned());
+                reached = Some(Reached { header, certificate, block: Some(block.clone()) });
             }
             bar.set_position(height.0 - from.0);
-        }
-        let next = segment.last().height.next();
-        drop(segment);
-        segment = archive.segment(next).map_err(|it| place.fault(it))?;
-    }
+            Ok(())
+        });
+    executed.map_err(|it| place.fault(it))??;
+    Ok(reached.expect("the end lies above the start"))
 }
 
 /// Checks the snapshot while it is written.
 fn save(
     opened: &Opened,
     state: &State,
-    (target, block): Reached,
+    Reached { header, certificate, block }: Reached,
     path: &Path,
     file: &mut impl Write,
 ) -> Result<(), CommandError> {
+    let certificate = certificate.expect("a replay that saves a snapshot ends at a checkpoint");
+    let target = TransferTarget { header, certificate };
     let chunks =
         snapshot_file::of_replay(state, target, block.as_ref()).map_err(scratch::refused)?;
     let written = chunks.map(|chunk| {

@@ -1,14 +1,17 @@
 //! `archive verify`: checks an archive with the genesis, and with what its user knows from elsewhere.
 
 use super::{Opened, Source, bar};
+use crate::commands::ledger::{Home, height};
 use crate::commands::{CommandError, open_input, unwritable};
-use conclave_archive::Bookmark;
+use conclave_archive::{Bookmark, Known, Memory, Seen, last_request};
 use conclave_config::files::write_whole;
 use conclave_config::program::command_line::on_disk;
 use conclave_config::{ExitCode, date, text};
 use conclave_consensus::clients::receipt::{Demand, RECEIPT_BYTES_MAX};
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::message::BlockHeader;
+use conclave_consensus::common::types::Sequence;
+use conclave_consensus::execution::ledger::stored_block;
 use conclave_verdict::{Verified, fault_of_age, require_proofs, text_of};
 use serde_json::{Value, json};
 use std::io::{self, ErrorKind, Read as _};
@@ -18,11 +21,14 @@ use std::time::{Duration, UNIX_EPOCH};
 /// A bookmark grows by 200 bytes for each 65,536 blocks.
 const BOOKMARK_BYTES_MAX: usize = 256 << 20;
 
+const FIRST_CHECK: &str = "none, so this one cannot know whether the oldest or newest blocks are missing, or forged by former members; \
+    look at the first block, and give --pin with a recent receipt";
+
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct Verify {
     #[command(flatten)]
     source: Source,
-    /// Read only what is new since the check that wrote this file, and then update the file.
+    /// Read only what is new since the check that wrote this file, and then update the file [default: read everything].
     #[arg(long, value_name = "FILE", value_parser = on_disk())]
     bookmark: Option<PathBuf>,
     /// Demand the block of this receipt, which you trust.
@@ -36,7 +42,7 @@ pub(super) struct Verify {
 impl Verify {
     pub(super) fn run(self) -> Result<Vec<(&'static str, Value)>, CommandError> {
         let bookmark = self.bookmark.as_deref().map_or(Ok(None), read_bookmark)?;
-        let Opened { mut archive, genesis, place } = self.source.open()?;
+        let Opened { mut archive, genesis, place, memory } = self.source.open()?;
         let pins =
             self.pin.iter().map(|it| read_pin(it, &genesis)).collect::<Result<Vec<_>, _>>()?;
         let bar = bar();
@@ -44,13 +50,9 @@ impl Verify {
             bar.set_length(all);
             bar.set_position(done);
         };
-        let verified =
-            conclave_archive::verify(&mut archive, &genesis, bookmark.as_ref(), &pins, &progress);
+        let known = Known { memory: memory.as_ref(), bookmark: bookmark.as_ref(), pins: &pins };
+        let verified = conclave_archive::verify(&mut archive, &genesis, known, &progress);
         let verified = verified.map_err(|it| place.fault(it))?;
-        if let Some(path) = &self.bookmark {
-            let text = json!(verified.bookmark).to_string() + "\n";
-            write_whole(path, text.as_bytes()).map_err(|error| unwritable(path, &error))?;
-        }
         let (now, window) = (
             UNIX_EPOCH.elapsed().unwrap_or_default(),
             Duration::from_millis(genesis.limits.clock_window_ms),
@@ -63,6 +65,18 @@ impl Verify {
                 format!("the end of {} {why}", place.0),
             ));
         }
+        if let Some(lacked) =
+            self.last_request_of_stopped_replica().filter(|it| *it > verified.height)
+        {
+            let message = format!(
+                "the archive ends with block {}, and its replica has stopped with a request in block {lacked}; run the cluster until `conclave status` shows that the archive is not behind",
+                verified.height
+            );
+            return Err(place.error(message));
+        }
+        let seen = memory.iter().filter_map(Memory::seen).chain(bookmark.iter().map(|it| &it.seen));
+        let compared = seen.filter_map(Seen::height).max();
+        let kept = self.remember(memory, &verified.bookmark)?;
         let is_certified = genesis.faults().replicas_may_lie();
         let proof = match archive.first_block().0 {
             _ if !is_certified => {
@@ -86,8 +100,55 @@ impl Verify {
             ("snapshots_checked", json!(verified.snapshots_checked)),
             ("certified", json!(is_certified)),
             ("proof", json!(proof)),
+            (
+                "earlier_check",
+                json!(compared.map_or_else(|| FIRST_CHECK.to_owned(), earlier_check)),
+            ),
+            ("earlier_height", json!(compared)),
+            ("memory", json!(kept)),
         ])
     }
+
+    /// `None` unless the command has named the archive by the home of a stopped replica, whose ledger can be read.
+    fn last_request_of_stopped_replica(&self) -> Option<Sequence> {
+        let home =
+            Home::load(self.source.home.as_deref().filter(|_| self.source.archive.is_none())?)
+                .ok()?;
+        let ledger = (!home.is_running).then(|| home.ledger())?.ok()?;
+        Some(last_request(height(&ledger).ok()?, |it| stored_block(&ledger, it).ok()))
+    }
+
+    /// Keeps what a passed check has seen, and returns the file of the memory. A bookmark can stand in for one that cannot be written.
+    fn remember(
+        &self,
+        memory: Option<Memory>,
+        bookmark: &Bookmark,
+    ) -> Result<String, CommandError> {
+        let kept = memory.ok_or_else(|| "this user has no home directory".to_owned()).and_then(
+            |mut memory| {
+                let path = memory.path().display().to_string();
+                memory
+                    .keep(&bookmark.seen)
+                    .map_err(|error| format!("cannot write {path}: {error}"))?;
+                Ok(path)
+            },
+        );
+        let Some(path) = &self.bookmark else {
+            return kept.map_err(|why| {
+                let message = format!(
+                    "the next check could not compare the archive with this one: {why}; set XDG_STATE_HOME to a directory that stays, or give --bookmark FILE"
+                );
+                CommandError::new(ExitCode::Io, message)
+            });
+        };
+        let text = json!(bookmark).to_string() + "\n";
+        write_whole(path, text.as_bytes()).map_err(|error| unwritable(path, &error))?;
+        Ok(kept.unwrap_or_else(|_| path.display().to_string()))
+    }
+}
+
+fn earlier_check(height: Sequence) -> String {
+    format!("it saw block {height}, and the archive has kept its start, its members and that block")
 }
 
 /// `None` before the first check.

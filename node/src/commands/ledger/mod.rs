@@ -220,7 +220,7 @@ pub(super) struct Home {
     data: PathBuf,
     http_address: Option<SocketAddr>,
     /// Whether a process had the ledger open when the command began.
-    is_running: bool,
+    pub(super) is_running: bool,
     pub(super) genesis: Genesis,
     pub(super) protocol: Protocol,
     pub(super) resources: SharedResources,

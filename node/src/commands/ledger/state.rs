@@ -1,4 +1,4 @@
-//! The keys and values that `ledger export --state`, `snapshot export` and `recover` write for another cluster, and the
+//! The keys and values that `ledger export --state`, `snapshot export`, `archive replay --until` and `recover` write for another cluster, and the
 //! count of those that they leave out.
 
 use super::extended::Ledger;
@@ -67,6 +67,15 @@ impl StateCounts {
             line.extend(value);
         }
         Ok(Some(line))
+    }
+
+    /// The numbers of the keys that were left out, for a command's result.
+    pub(in crate::commands) fn left_out_facts(self) -> [(&'static str, Value); 3] {
+        [
+            ("left_out_event_keys", self.events.into()),
+            ("left_out_leased_keys", self.leased.into()),
+            ("left_out_progress_keys", self.progress.into()),
+        ]
     }
 
     /// Names the keys that were left out, if there are any.

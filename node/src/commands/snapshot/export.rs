@@ -47,9 +47,7 @@ pub(super) fn run(file: &Path, genesis: &Genesis, path: &Path) -> Result<Facts, 
     })?;
     let counts = write([store, registry, generations], genesis.cluster(), out).map_err(refused)?;
     let mut facts = describe(&Summary { keys: counts.written, ..summary }, genesis);
-    facts.push(("left_out_event_keys", counts.events.into()));
-    facts.push(("left_out_leased_keys", counts.leased.into()));
-    facts.push(("left_out_progress_keys", counts.progress.into()));
+    facts.extend(counts.left_out_facts());
     Ok(facts)
 }
 

@@ -14,6 +14,11 @@ pub(super) fn behind(cluster: &Cluster<'_>) -> Vec<Finding> {
         let archive = details.archive.as_ref()?;
         let lag_ms = archive.lag_ms(Timestamp(cluster.now_ms));
         let (condition, problem, advice) = match &archive.trouble {
+            Some(trouble) if archive.cause.as_deref() == Some("restart") => (
+                "archive-stopped",
+                format!("The archive of {} has not begun: {}.", name(row), words(trouble)),
+                "Restart the replica, after `conclave-node archive init` if the archive is new.",
+            ),
             Some(trouble) => (
                 "archive-stopped",
                 format!("The archive of {} has stopped: {}.", name(row), words(trouble)),
