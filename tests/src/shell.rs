@@ -65,7 +65,10 @@ impl Shell {
         // Other tests keep the machine busy, except in `tests/distance/run`.
         let timeout =
             r#"[ -n "${CONCLAVE_TESTS_DEFAULT_TIMEOUTS:-}" ] || export CONCLAVE_TIMEOUT=60s"#;
-        let setup = format!("cd \"$1\"; PATH=$2:$PATH {}; {timeout}", self.variables);
+        let setup = format!(
+            "cd \"$1\"; export XDG_STATE_HOME=$1/.state; PATH=$2:$PATH {}; {timeout}",
+            self.variables
+        );
         let mut arguments = vec!["-euc".to_owned(), format!("{setup}\n{script}"), "sh".to_owned()];
         arguments.extend([&self.directory, &programs].map(|path| path.display().to_string()));
         arguments

@@ -258,3 +258,141 @@ fn an_archive_does_not_fill_the_disk_of_its_replica() {
     let archive = wait_for(&cluster.nodes[0], "to be full", |it| it["cause"] == "full");
     assert!(archive["trouble"].to_string().contains("512 MiB"), "{archive}");
 }
+
+/// A running cluster whose replica 1 archives into the folder `archive`, at most every ten minutes.
+fn archiving_seldom(setup: &Setup) -> Cluster {
+    let mut cluster = Cluster::start_with(setup);
+    cluster.wait_owned();
+    sh(
+        &cluster,
+        r#"client 0 put stock/nuts 7; sed -i '1i archive = "../../archive"' net/node1/node.toml"#,
+    )
+    .succeeds();
+    sh(&cluster, "conclave-node archive init --home net/node1").succeeds().says(&["restart it"]);
+    wait_for(&cluster.nodes[1], "to ask for a restart", |it| it["cause"] == "restart");
+    assert!(sh(&cluster, "client 0 doctor").stdout.contains("only after a restart"));
+    let height = cluster.wait_settled(cluster.height());
+    cluster.nodes[1].stop();
+    cluster.nodes[1].start();
+    wait_archived(&cluster.nodes[1], height);
+    cluster.wait_ready();
+    cluster
+}
+
+#[test]
+fn a_clean_stop_archives_the_last_write_and_a_replay_recovers_any_earlier_moment() {
+    let mut cluster = archiving_seldom(&Setup::default());
+    let script = "client 0 put stock/bolts 500 -w json | jq .height >good; client 0 put stock/bolts 0
+        client 0 export stock/ --at block:$(cat good) --out ours.csv
+        client 0 history stock/bolts --since block:1 -w json | jq -r .time | head -1 >time; client 0 put stock/last 1";
+    sh(&cluster, script).succeeds();
+    cluster.nodes[1].stop();
+    cluster.stop_all();
+    sh(&cluster, "conclave-node archive verify --home net/node1").succeeds();
+    sh(&cluster, "client 0 export stock/ --at block:$(cat good) --archive archive --out auditors.csv; cmp ours.csv auditors.csv").succeeds();
+
+    let replay =
+        |line: &str| sh(&cluster, &format!("conclave-node archive replay --home net/node1 {line}"));
+    let values =
+        |line: &str| replay(&format!("{line} --out - | jq -j '.value + \" \"'")).succeeds().stdout;
+    assert_eq!(values("--until now"), "0 1 7 ");
+    assert_eq!(values("--until block:$(cat good)"), "500 7 ");
+    assert_eq!(values("--until $(cat time) --from-genesis"), "500 7 ");
+    replay("--until 2001-01-01").exits(1).says(&["the ledger begins at"]);
+    replay("--until 2999-01-01").exits(1).says(&["`now` stands for its end"]);
+    replay("--until block:99999").exits(1).says(&["`now` stands for its end"]);
+    replay("--until now --out a.snapshot").exits(3).says(&["state file"]);
+
+    let state = replay("--until block:$(cat good) --out -").succeeds().stdout;
+    drop(cluster);
+    let new = Cluster::start_with(&Setup::raft());
+    new.wait_owned();
+    std::fs::write(new.scratch("state.jsonl"), state).expect("our own directory");
+    let recover = "id=$(owner 0 propose recover state.jsonl); owner 1 approve $id --state state.jsonl >&2; owner 0 recover state.jsonl >&2
+        client 0 get stock/bolts --print-value-only";
+    assert_eq!(sh(&new, recover).succeeds().stdout.trim(), "500");
+}
+
+#[test]
+fn no_command_is_content_with_an_archive_that_ends_early() {
+    let mut cluster = archiving_seldom(&Setup::raft());
+    sh(&cluster, "cp -r archive early; client 0 put title new").succeeds();
+    cluster.wait_settled(cluster.height());
+    cluster.nodes[1].stop();
+    let archive = |line: &str| {
+        sh(&cluster, &format!("conclave-node archive {line} --genesis net/genesis.toml"))
+    };
+    let first = archive("verify archive -w json").succeeds().json();
+    assert!(first["earlier_check"].to_string().contains("cannot know"), "{first}");
+    assert_eq!(
+        archive("verify ./archive/ -w json").succeeds().json()["earlier_height"],
+        first["height"]
+    );
+
+    // The store goes back, and then has the newest state only in a snapshot.
+    archive("replay archive --out newest -w json").succeeds();
+    sh(&cluster, "mv archive whole; cp -r early archive").succeeds();
+    for line in ["verify archive", "verify archive", "replay archive --until now"] {
+        archive(line).exits(1).says(&["of the last check", "remove"]);
+    }
+    sh(&cluster, "client 0 get title --at now --archive archive")
+        .exits(1)
+        .says(&["of the last check"]);
+    sh(&cluster, "rm -r .state; conclave-node archive verify --home net/node1")
+        .exits(1)
+        .says(&["its replica has stopped"]);
+    sh(
+        &cluster,
+        &format!(
+            "cp newest archive/snapshots/{:012}.snapshot",
+            first["height"].as_u64().expect("a height")
+        ),
+    )
+    .succeeds();
+    archive("replay archive --from-genesis --out short")
+        .exits(1)
+        .says(&["only a snapshot has the later state", "--accept-incomplete"]);
+    archive("replay archive --from-genesis --out short --accept-incomplete").succeeds();
+    assert!(archive("replay archive --until now --out -").succeeds().stdout.contains("title"));
+
+    // A cleaning job removes the oldest objects, and the replica uploads them again.
+    sh(
+        &cluster,
+        "rm -r archive; mv whole archive; (cd early; find . -type f) | (cd archive; xargs rm)",
+    )
+    .succeeds();
+    assert_eq!(
+        sh(&cluster, "conclave-node archive init --home net/node1 -w json").succeeds().json()["first_block"],
+        1
+    );
+    cluster.nodes[1].start();
+    wait::until("the old blocks to return", || {
+        let outcome = sh(&cluster, "conclave-node archive verify --home net/node1");
+        if outcome.code == 0 { Ok(()) } else { Err(outcome.stderr) }
+    });
+}
+
+#[test]
+fn a_snapshot_is_not_saved_below_archived_blocks() {
+    let mut cluster = archiving_seldom(&Setup::raft());
+    cluster.nodes[1].stop();
+    let fill = "head -c 1000000 /dev/zero | tr '\\0' x >large; for i in $(seq 20); do client 0 put files/$i <large; done";
+    sh(&cluster, fill).succeeds();
+    let height = cluster.wait_settled(cluster.height());
+    sh(&cluster, "mv archive unmounted").succeeds();
+    cluster.nodes[1].start();
+    wait::until("a checkpoint above the files", || {
+        cluster.nodes[1]
+            .status_number("checkpoint")
+            .and_then(|it| if it >= height { Ok(()) } else { Err(it.to_string()) })
+    });
+    sh(&cluster, "mv unmounted archive").succeeds();
+    wait_archived(&cluster.nodes[1], height);
+    cluster.stop_all();
+    // The cluster is lost between the two segments of that backlog.
+    sh(&cluster, "rm $(ls archive/blocks/*/* | tail -1)").succeeds();
+    let replay =
+        |line: &str| sh(&cluster, &format!("conclave-node archive replay --home net/node1 {line}"));
+    replay("--out backup").exits(1).says(&["a snapshot needs a checkpoint", "--until now"]);
+    assert_eq!(replay("--until now --out state -w json").succeeds().json()["keys"], 18);
+}

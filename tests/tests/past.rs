@@ -207,9 +207,8 @@ fn what_the_voters_have_pruned_is_an_error_and_an_observer_or_an_archive_has_it(
         ),
         present
     );
-    sh(&cluster, "client 1 export u/ --at now --archive archive --out u.csv")
-        .succeeds()
-        .says(&["no authors or times: 1"]);
+    let authors = "client 1 export u/ --at now --archive archive --layout jsonl --out - | jq -c '.written | [.organization != null, .time != null]'";
+    assert_eq!(printed(&cluster, authors), "[true,true]\n");
     sh(&cluster, "client 1 get t/a --at 2999-01-01 --archive archive")
         .exits(1)
         .says(&["the archive ends with block"]);

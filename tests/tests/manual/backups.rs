@@ -85,7 +85,7 @@ fn a_bucket_and_the_genesis_give_back_the_state_the_audit_and_the_first_receipt(
         owner 0 sealed create deals/ --continue seals.jsonl --earlier-key old.key; owner 0 sealed key --out net/client0";
     new.wait_owned();
     sh(&new, seal).succeeds();
-    follow(&new, "", "Start a new cluster from a snapshot");
+    follow(&new, &exports, "Start a new cluster from the archive");
     let found = sh(&new, "client 0 get shipment/1; client 0 get deals/1").succeeds().stdout;
     assert_eq!(found, "shipment/1\nin transit\ndeals/1\nsecret\n");
 }

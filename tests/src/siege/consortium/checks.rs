@@ -114,7 +114,8 @@ fn archive(world: &World) -> Verdict {
     let script = "conclave-node archive verify archive --genesis exchange/genesis.toml >&2
         conclave-node archive replay archive --genesis exchange/genesis.toml --from-genesis --out replayed -w json
         conclave-node snapshot export replayed --genesis exchange/genesis.toml --out replayed-state >&2
-        cmp state replayed-state >&2";
+        cmp state replayed-state >&2
+        conclave-node archive replay archive --genesis exchange/genesis.toml --until now --out - | cmp state - >&2";
     let replayed = run_at_length(world, server, script)?.json();
     Ok(format!("its {} blocks give the state of the replicas", replayed["executed_blocks"]))
 }

@@ -29,11 +29,19 @@ pub(super) fn check(world: &World) -> Verdict {
             &pruning.server,
             &format!("conclave {words} --archive archive --genesis exchange/genesis.toml"),
         )?;
-        let [replicas, archive] = [replicas, archive].map(|it| lines(&it.stdout));
+        let authors = |text: &str| {
+            Vec::from_iter(text.lines().map(|line| {
+                let line: Value = line.parse().expect("a line of JSON");
+                ["organization", "time", "height", "index"]
+                    .map(|name| line.get("written").unwrap_or(&line)[name].clone())
+            }))
+        };
+        let [replicas, archive] =
+            [replicas, archive].map(|it| (lines(&it.stdout), authors(&it.stdout)));
         require(replicas == archive, || {
             format!("the replicas and the archive differ in `{words}`")
         })?;
-        Ok::<_, String>(replicas)
+        Ok::<_, String>(replicas.0)
     };
     let at = |height| {
         Ok::<_, String>(apply(
