@@ -20,6 +20,12 @@ const DISTURBED: &[Shape] = &[
     Shape { calm: false, attack: Who::Random, ..SEAL },
 ];
 
+/// The same, with an application that the owners upgrade.
+const UPGRADING: &[Shape] = &[
+    Shape { application: Some("probe"), ..DISTURBED[0] },
+    Shape { application: Some("probe"), ..DISTURBED[1] },
+];
+
 pub(super) const ALL: &[Mistake] = &[
     mistake(
         "seal-announced-before-sync",
@@ -43,10 +49,7 @@ pub(super) const ALL: &[Mistake] = &[
         "versions-of-f-plus-one",
         "a client relies on the applications' versions that f+1 replicas announce",
         &[VOTE_NOT_MISSED],
-        &[
-            Shape { application: Some("probe"), ..DISTURBED[0] },
-            Shape { application: Some("probe"), ..DISTURBED[1] },
-        ],
+        UPGRADING,
     ),
     mistake(
         "seal-succeeds-before-quorum",
