@@ -10,7 +10,7 @@ use conclave_consensus::clients::frames::browse_wire::{Frame, Unavailable};
 use conclave_consensus::clients::frames::past_wire::{self, Query, Reply};
 use conclave_consensus::clients::server::past_server::PastServer;
 use conclave_consensus::common::wire::{CONTROL_BYTES_MAX, WireError};
-use conclave_consensus::execution::past::Step;
+use conclave_consensus::execution::past::{Selection, Step};
 use conclave_consensus::execution::storage::StorageError;
 use conclave_consensus::host::Offence;
 use std::ops::ControlFlow;
@@ -37,6 +37,9 @@ const QUERY_PAUSE: (u32, Duration) = (9, Duration::from_secs(1));
 const IDLE: Duration = Duration::from_secs(1);
 const AFTER_ERROR: Duration = Duration::from_secs(3600);
 
+/// The puts that listings have read ahead leave the disk when no page of rows has been asked for in this time.
+const READ_AHEAD_IDLE_MAX: Duration = Duration::from_secs(600);
+
 /// The queries that wait.
 pub(crate) type PastQueue = QueryQueue<Query>;
 
@@ -59,6 +62,8 @@ pub(crate) struct PastThread {
     clients: ClientEndpointHandle,
     /// When the executed requests were last counted, their number, and whether the ledger was busy until then.
     load: (Instant, u64, bool),
+    /// When rows were last listed, or the process began; `None` if nothing has been read ahead since the last drop.
+    listed: Option<Instant>,
 }
 
 /// The reason why a slice of indexing has ended.
@@ -78,7 +83,7 @@ impl PastThread {
         clients: ClientEndpointHandle,
     ) -> Self {
         let load = (Instant::now(), executed(&shared), false);
-        Self { queue, server, storage, shared, clients, load }
+        Self { queue, server, storage, shared, clients, load, listed: Some(Instant::now()) }
     }
 
     pub(crate) fn run(mut self) {
@@ -100,6 +105,7 @@ impl PastThread {
             }
             let start = Instant::now();
             if start >= due {
+                self.expire_read_ahead()?;
                 let (slice, is_busy) = (self.index(SLICE)?, self.is_busy());
                 due = Instant::now()
                     + match slice {
@@ -111,6 +117,15 @@ impl PastThread {
             }
         }
         Ok(())
+    }
+
+    fn expire_read_ahead(&mut self) -> Result<(), StorageError> {
+        let is_over =
+            |at: &mut Instant| at.elapsed() >= READ_AHEAD_IDLE_MAX || self.storage.is_nearly_full();
+        match self.listed.take_if(is_over) {
+            Some(_) => self.server.index().drop_read_ahead(),
+            None => Ok(()),
+        }
     }
 
     fn is_busy(&mut self) -> bool {
@@ -152,6 +167,11 @@ impl PastThread {
             .abuse_budget
             .spend(&client, Offence::Read { operations: 0, result: work_bytes });
         self.clients.reply(connection, Bytes::from(past_wire::encode(&Frame { token, body })));
+        let is_listing = matches!(query, Query::Page { selection: Selection::Rows { .. }, .. });
+        if is_listing && !self.storage.is_nearly_full() {
+            self.listed = Some(Instant::now());
+            self.server.index().write()?;
+        }
         Ok(())
     }
 

@@ -121,6 +121,7 @@ impl PastReader {
             let (reply, _) = server
                 .serve(&Query::Page { selection: selection.clone(), limit })
                 .expect("memory can be read");
+            server.index().write().expect("memory can be written");
             if let Reply::Page(page) = reply { Some(page) } else { None }
         };
         let from = Place::start_of(earlier.map_or(Sequence(1), |it| it.height.next()));

@@ -11,7 +11,9 @@ use crate::common::outcome::Outcome;
 use crate::common::types::{Epoch, ReplicaId, RequestNumber, Sequence, SessionId, Timestamp};
 use crate::common::wire;
 use crate::execution::kv::{Answer, KeyValueStore, Transaction};
+use crate::execution::ledger::LedgerHandle;
 use crate::execution::memory_storage::MemoryStorage;
+use crate::execution::storage::counting::CountingStorage;
 use crate::execution::storage::{Table, TableReader, WriteBatch};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
@@ -226,4 +228,15 @@ pub(crate) fn install(
     let header =
         crate::execution::ledger::header(from, certificate.checkpoint.height).unwrap().unwrap();
     executor.install(&header, certificate, swap(from)).unwrap()
+}
+
+/// A reader of a copy of this ledger, and the storage that counts its reads.
+pub(crate) fn counted(
+    storage: &MemoryStorage,
+) -> (Arc<CountingStorage>, LedgerHandle<CountingStorage>) {
+    let storage = Arc::new(CountingStorage { rows: storage.copy(), ..CountingStorage::default() });
+    let (genesis, key) = (genesis(), Arc::new(key(0)));
+    let reader =
+        LedgerHandle::new(Arc::clone(&storage), genesis.cluster(), ReplicaId(0), key, &genesis);
+    (storage, reader)
 }

@@ -4,11 +4,15 @@
 //! |-------------------------------------------------|----------------------------------------------------------------------|
 //! | `past/k/`, escaped key, inverted height (8)     | the block's last change: empty for a delete, or else a [`Put`], wire |
 //! | `past/l/`, lease (8), height (8), index (4)     | empty; that vote ended the lease in a full block                     |
+//! | `past/p/`, height (8), index (4), step (4)      | a put that a listing has read ahead: its [`Change`], wire            |
 //! | `past/through`                                  | the height and hash of the last indexed block, wire                  |
 //!
 //! No root covers these rows, and earlier releases ignore them. A ledger that was pruned keeps none.
+//!
+//! Rows are listed by key, but lie in blocks in the order of writing. A listing therefore leaves here the puts of each block that it will
+//! need for later pages, or each row would cost a whole block. All listings share them, and none displaces those of another.
 
-use super::{Place, changes_in};
+use super::{Change, Place, changes_in};
 use crate::common::types::Sequence;
 use crate::common::wire;
 use crate::execution::history::escaping::{escaped, unescaped};
@@ -25,6 +29,7 @@ use std::sync::Arc;
 const ALL: (&[u8], &[u8]) = (b"past/", b"past0");
 const KEYS: (&[u8], &[u8]) = (b"past/k/", b"past/k0");
 const LEASES: (&[u8], &[u8]) = (b"past/l/", b"past/l0");
+const READ_AHEAD: (&[u8], &[u8]) = (b"past/p/", b"past/p0");
 const THROUGH: &[u8] = b"past/through";
 
 /// After passing over this many rows of one key, a scan seeks.
@@ -119,7 +124,7 @@ impl<S: Storage, I: Storage> Index<S, I> {
         Ok(Step::Clear)
     }
 
-    /// Writes the rows of the last step.
+    /// Writes the rows of the last step, or the puts that the last query has read ahead.
     ///
     /// # Errors
     /// When the storage fails; the replica then stops.
@@ -131,6 +136,33 @@ impl<S: Storage, I: Storage> Index<S, I> {
         }
         self.last = last;
         Ok(())
+    }
+
+    /// Frees the disk space of all puts that were read ahead. A listing that goes on reads its blocks once more.
+    ///
+    /// # Errors
+    /// When the storage fails; the replica then stops.
+    pub fn drop_read_ahead(&mut self) -> Result<(), StorageError> {
+        let (from, to) = READ_AHEAD;
+        if self.has_rows(from, to)? {
+            let mut write = WriteBatch::default();
+            write.delete_range(Table::Meta, from, to);
+            self.storage.write(write, Durability::Buffered)?;
+            self.storage.reclaim(Table::Meta, from, to);
+        }
+        Ok(())
+    }
+
+    /// Prepares the rows for these puts of indexed blocks. They are lost unless the caller then calls [`Self::write`].
+    pub(crate) fn keep_read_ahead(&mut self, puts: impl Iterator<Item = Change>) {
+        let mut write = WriteBatch::default();
+        puts.for_each(|put| write.put(Table::Meta, read_ahead_row(put.place), wire::encode(&put)));
+        self.unwritten = (!write.writes.is_empty()).then_some((write, self.last));
+    }
+
+    /// The put at this place, if a listing has read it ahead.
+    pub(crate) fn read_ahead(&self, place: Place) -> Result<Option<Change>, StorageError> {
+        read(&*self.storage, Table::Meta, &read_ahead_row(place))
     }
 
     /// Whether the ledger still has the blocks that were indexed. A repair or a restore may have replaced them.
@@ -255,4 +287,8 @@ fn behind(name: &[u8]) -> Vec<u8> {
 
 fn lease_row(lease: LeaseId, RequestPosition { height, index }: RequestPosition) -> Vec<u8> {
     [LEASES.0, &lease.0.to_be_bytes(), &height.0.to_be_bytes(), &index.to_be_bytes()].concat()
+}
+
+fn read_ahead_row(Place { position: RequestPosition { height, index }, step }: Place) -> Vec<u8> {
+    [READ_AHEAD.0, &height.0.to_be_bytes(), &index.to_be_bytes(), &step.to_be_bytes()].concat()
 }

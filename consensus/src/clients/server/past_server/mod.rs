@@ -1,10 +1,8 @@
 //! Replies to clients' queries about the past from a ledger, on any thread.
 
-mod read_ahead;
 #[cfg(test)]
 mod tests;
 
-use self::read_ahead::ReadAhead;
 use crate::clients::frames::browse_wire::{PAGE_BYTES_MAX, Unavailable};
 use crate::clients::frames::past_wire::{CHANGES_MAX, Query, Reply};
 use crate::common::types::{Sequence, Timestamp};
@@ -15,8 +13,8 @@ use crate::execution::past::{Change, Cursor, Index, Page, Place, Selection, chan
 use crate::execution::registry::{EVENT_PREFIXES, stored_organization};
 use crate::execution::storage::{Storage, StorageError, Table};
 use conclave_crypto::mistake;
+use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 /// A page ends after this much work, so that other clients get their turn. Bytes.
@@ -25,15 +23,10 @@ const WORK_BYTES_MAX: usize = if cfg!(test) { 20 << 10 } else { 16 << 20 };
 /// A read at a random place counts as this many bytes of work.
 const STEP_BYTES: usize = 4 << 10;
 
-/// The unfinished listings of rows for which puts are kept.
-const LISTINGS_MAX: usize = 2;
-
-/// Serves the queries of all clients, one at a time.
+/// Serves the queries of all clients, one at a time. It keeps nothing in memory between them.
 pub struct PastServer<S, I = S> {
     ledger: LedgerHandle<S>,
     index: Index<S, I>,
-    /// The one that was continued last comes first.
-    listings: VecDeque<ReadAhead>,
     work_bytes: usize,
 }
 
@@ -64,7 +57,7 @@ impl<S: Storage, I: Storage> PastServer<S, I> {
     /// When the storage fails.
     pub fn open(ledger: LedgerHandle<S>, storage: Arc<I>) -> Result<Self, StorageError> {
         let index = Index::open(ledger.clone(), storage)?;
-        Ok(Self { ledger, index, listings: VecDeque::new(), work_bytes: 0 })
+        Ok(Self { ledger, index, work_bytes: 0 })
     }
 
     /// The index, which the caller drives between queries.
@@ -72,7 +65,8 @@ impl<S: Storage, I: Storage> PastServer<S, I> {
         &mut self.index
     }
 
-    /// The reply, and the work for it in bytes, which the caller charges to the client.
+    /// The reply, and the work for it in bytes, which the caller charges to the client. If the disk has capacity, the caller then
+    /// calls [`Index::write`], which keeps what the query has read ahead.
     ///
     /// # Errors
     /// When a read fails.
@@ -198,47 +192,46 @@ impl<S: Storage, I: Storage> PastServer<S, I> {
         if at == Sequence(0) {
             return Ok(None);
         }
-        let block = self.ledger.header(at)?.ok_or_else(|| self.lacks(at))?.hash();
-        let known = self.listings.iter().position(|it| it.is_continued_by(block, keys));
-        let known = known.and_then(|at| self.listings.remove(at));
-        let mut ahead = known.unwrap_or_else(|| ReadAhead::new(block, keys));
-        ahead.advance(&keys.from);
+        let mut ahead = BTreeMap::new();
         let next = self.fill(keys, at, &mut ahead, draft)?;
-        if next.is_some() {
-            self.listings.push_front(ahead);
-            self.listings.truncate(LISTINGS_MAX);
-        }
+        let is_needed = |put: &Change| next.as_ref().is_some_and(|next| put.key >= *next);
+        self.index.keep_read_ahead(ahead.into_values().filter(is_needed));
         Ok(next.map(|key| Cursor::Key(key.into())))
     }
 
-    /// Puts the first rows on a page, and returns the key at which the rest begins.
+    /// Puts the first rows on a page, and returns the key at which the rest begins. `ahead` gets the other puts of the blocks that
+    /// were read. They count as work, which bounds their memory.
     fn fill(
         &mut self,
         keys: &KeyRange,
         at: Sequence,
-        ahead: &mut ReadAhead,
+        ahead: &mut BTreeMap<Place, Change>,
         draft: &mut Draft,
     ) -> Result<Option<Vec<u8>>, Stop> {
         let scanned = self.index.scan(keys, at, draft.limit)?;
         self.work_bytes += scanned.work_bytes;
         for (key, place) in scanned.keys {
-            let mut found = ahead.get(&key, place);
-            let is_spent = found.is_none() && self.work_bytes >= WORK_BYTES_MAX;
-            if draft.is_full() || (is_spent && draft.bytes > 0) {
+            if draft.is_full() {
                 return Ok(Some(key));
             }
+            let mut found = match ahead.remove(&place) {
+                Some(put) => Some(put),
+                None => self.index.read_ahead(place)?,
+            };
             if found.is_none() {
+                if self.work_bytes >= WORK_BYTES_MAX && draft.bytes > 0 {
+                    return Ok(Some(key));
+                }
                 let block = self.read(place.position.height)?;
                 let changes = changes_in(&block, keys, |_| true).flat_map(|it| it.changes);
-                for put in changes.filter(|it| it.put.is_some()) {
-                    if put.key > key {
-                        ahead.add(put);
-                    } else if put.key == key && put.place == place {
-                        found = Some(put);
-                    }
+                for put in changes.filter(|it| it.put.is_some() && it.key >= key) {
+                    self.work_bytes += put.bytes();
+                    ahead.insert(put.place, put);
                 }
+                found = ahead.remove(&place);
             }
             // The block was replaced just now.
+            let found = found.filter(|put| put.key == key);
             draft.push(found.ok_or(Stop::Unavailable(Unavailable::Recovering))?);
         }
         Ok(scanned.next)

@@ -6,7 +6,7 @@ use crate::clients::frames::past_wire::{Query, Reply};
 use crate::common::types::{Sequence, Timestamp};
 use crate::common::wire;
 use crate::execution::executor::BLOCK_ANSWER_BYTES_MAX;
-use crate::execution::executor::fixture::ADMIN;
+use crate::execution::executor::fixture::{ADMIN, counted};
 use crate::execution::governance::EventPrefixes;
 use crate::execution::kv::call::{
     Call, Delete, KeyRange, LeaseCall, LeaseId, Op, Put, PutLease, Range,
@@ -15,12 +15,14 @@ use crate::execution::kv::{Row, Transaction};
 use crate::execution::leases::fixture::{Leasing, attaching};
 use crate::execution::memory_storage::MemoryStorage;
 use crate::execution::past::{Cause, Change, Latest, Page, Place, Selection, Step, changes_in};
-use crate::execution::storage::{Entry, Table, TableReader as _};
+use crate::execution::storage::counting::CountingStorage;
+use crate::execution::storage::{Entry, Storage, Table, TableReader as _};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
-type Server = PastServer<MemoryStorage>;
+type Server<S = MemoryStorage> = PastServer<S, MemoryStorage>;
 
 /// The version and the value of each key.
 type State = BTreeMap<Vec<u8>, (u64, Vec<u8>)>;
@@ -72,15 +74,17 @@ impl Recorded {
     }
 }
 
-fn indexed(mut server: Server) -> Server {
+fn indexed<S: Storage>(mut server: Server<S>) -> Server<S> {
     while server.index().step().unwrap() != Step::None {
         server.index().write().unwrap();
     }
     server
 }
 
-fn ask(server: &mut Server, selection: Selection, limit: u32) -> Reply {
-    server.serve(&Query::Page { selection, limit }).unwrap().0
+fn ask<S: Storage>(server: &mut Server<S>, selection: Selection, limit: u32) -> Reply {
+    let (reply, _) = server.serve(&Query::Page { selection, limit }).unwrap();
+    server.index().write().unwrap();
+    reply
 }
 
 /// All pages as one.
@@ -191,24 +195,72 @@ fn the_rows_at_each_height_and_the_changes_between_two_are_those_of_the_state() 
     assert!(causes.contains(&Cause::Expiry));
 }
 
-#[test]
-fn a_listing_of_scattered_keys_reads_each_block_once() {
+/// Each block has keys from all over the range, and more bytes than one page may read.
+fn scattered() -> Recorded {
     let mut ledger = Recorded::new();
-    for block in 0..3 {
-        let put = |row| (ADMIN, wire::encode(&Transaction::put(format!("{row}/{block}"), "")));
-        ledger.block((0..8).map(put).collect());
+    for block in 0..8 {
+        let put = |row| Transaction::put(format!("{row:02}/{block}"), vec![block; 1000]);
+        ledger.block((0..24).map(|row| (ADMIN, wire::encode(&put(row)))).collect());
     }
+    ledger
+}
+
+/// Lists the rows at these heights in turns, each reader some pages behind the one before, and checks them. Returns the bytes that were
+/// read from the ledger.
+fn read_in_turns(ledger: &Recorded, heights: &[Sequence]) -> usize {
+    let (storage, reader): (Arc<CountingStorage>, _) = counted(&ledger.cluster.storage);
+    let mut server = indexed(PastServer::open(reader, Arc::default()).unwrap());
+    storage.copied_bytes.store(0, Relaxed);
+    let keys = KeyRange::prefix([]);
+    let begin = |&at| (Some(Selection::Rows { keys: keys.clone(), at }), State::new());
+    let mut readers = Vec::from_iter(heights.iter().map(begin));
+    // This one stalls after its first page.
+    ask(&mut server, begin(&heights[0]).0.unwrap(), 1);
+    for round in 1.. {
+        for (rest, state) in readers.iter_mut().take(1 + round / 3) {
+            let Some(selection) = rest.take() else { continue };
+            let Reply::Page(page) = ask(&mut server, selection.clone(), 9) else {
+                panic!("no page")
+            };
+            *rest = page.next.and_then(|next| selection.rest(&next));
+            page.changes.into_iter().for_each(|it| append(state, it));
+        }
+        if readers.iter().all(|(rest, _)| rest.is_none()) {
+            break;
+        }
+    }
+    for (&at, (_, state)) in heights.iter().zip(readers) {
+        assert_eq!(state, ledger.state(at, &keys), "{at}");
+    }
+    storage.copied_bytes.load(Relaxed)
+}
+
+#[test]
+fn listings_of_scattered_keys_read_each_block_at_most_once_however_many_run_at_once() {
+    let ledger = scattered();
+    let tip = ledger.cluster.ledger.height();
+    let blocks = ledger.cluster.storage.scan(Table::Bodies, b"", None, usize::MAX).unwrap();
+    // Results, headers and the checks of each page take the other half.
+    let once = 2 * blocks.iter().map(|(_, body)| body.len()).sum::<usize>();
+    let many = Vec::from_iter((0..40).map(|it| tip.minus(it % 4)));
+    for heights in [&[tip][..], &[tip; 2], &many[..3], &many] {
+        let read = read_in_turns(&ledger, heights);
+        assert!(read <= heights.len() * once, "{} readers read {read} bytes", heights.len());
+    }
+}
+
+#[test]
+fn only_an_unfinished_listing_leaves_puts_behind_and_it_goes_on_without_them() {
+    let (ledger, keys) = (scattered(), KeyRange::prefix([]));
     let (mut server, at) = (ledger.server(), ledger.cluster.ledger.height());
-    let (mut rest, mut work) = (Some(Selection::Rows { keys: KeyRange::prefix([]), at }), vec![]);
-    while let Some(selection) = rest {
-        let query = Query::Page { selection: selection.clone(), limit: 1 };
-        let (Reply::Page(page), bytes) = server.serve(&query).unwrap() else { panic!("no page") };
-        rest = page.next.and_then(|next| selection.rest(&next));
-        work.push(bytes);
-    }
-    let least = work.iter().min().unwrap();
-    assert_eq!(work.len(), 24);
-    assert_eq!(work.iter().filter(|it| **it >= least + super::STEP_BYTES).count(), 3, "{work:?}");
+    let storage = &ledger.cluster.storage;
+    let kept = || storage.scan(Table::Meta, b"past/p/", Some(b"past/p0"), 99).unwrap().len();
+    assert_eq!((rows(&mut server, &KeyRange::key("00/0"), at, 9).len(), kept()), (1, 0));
+    ask(&mut server, Selection::Rows { keys: keys.clone(), at }, 1);
+    assert_eq!(kept(), 23);
+    server.index().drop_read_ahead().unwrap();
+    assert_eq!(kept(), 0);
+    assert_eq!(rows(&mut server, &keys, at, 9), ledger.state(at, &keys));
 }
 
 #[test]
@@ -265,7 +317,7 @@ fn a_replica_that_lacks_a_block_or_its_index_says_so() {
 #[test]
 fn the_index_of_another_chain_is_not_used_and_begins_again() {
     let (old, new, keys) = (drawn(1), drawn(2), KeyRange::prefix([]));
-    old.server();
+    rows(&mut old.server(), &keys, Sequence(40), 1);
     let mut server =
         PastServer::open(new.cluster.ledger.reader(), Arc::clone(&old.cluster.storage)).unwrap();
     let at = Sequence(40);
