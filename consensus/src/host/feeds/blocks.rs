@@ -9,15 +9,20 @@ use crate::execution::storage::{Storage, StorageError};
 use crate::host::{Debts, Offence};
 use conclave_crypto::mistake;
 use parking_lot::Mutex;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 /// The most bytes of recent blocks, unless the newest alone has more.
 const RECENT_BYTES_MAX: usize = 16 << 20;
 
-/// The blocks of the changelog that stay in memory, because a large one takes many turns of a feed.
-const STORED_MAX: usize = 4;
+/// A large block of the changelog takes many turns of a feed, so it stays in memory until its feeds have passed it. Such blocks take at
+/// most this many bytes, unless there are only so few of them.
+const STORED_BYTES_MAX: usize = 64 << 20;
+const STORED_MIN: usize = 4;
+
+/// A block gives way to another one only if no feed has read from it for this long. Milliseconds.
+const STALLED_MS: u64 = 5_000;
 
 /// The charge for finding a block in the changelog, in bytes that take as long to read.
 const SEEK_BYTES: usize = 1 << 10;
@@ -34,13 +39,21 @@ struct Recent {
     bytes: usize,
 }
 
+/// A block of the changelog within which a feed has paused.
+struct Stored {
+    block: BlockChanges,
+    bytes: usize,
+    read_ms: u64,
+}
+
 /// The sources of changes.
 pub(super) struct Blocks<S> {
     pub(super) ledger: LedgerHandle<S>,
     recent: Arc<RecentChanges>,
     /// The ledger's revision when it was last read.
     read: Revision,
-    stored: VecDeque<BlockChanges>,
+    /// By their last revision.
+    stored: BTreeMap<Revision, Stored>,
     /// Paces each client's reads of the changelog. Its other frames are not held up for them.
     debts: Debts,
 }
@@ -83,7 +96,7 @@ impl RecentChanges {
 
 impl<S: Storage> Blocks<S> {
     pub(super) fn new(ledger: LedgerHandle<S>, recent: Arc<RecentChanges>) -> Self {
-        Self { ledger, recent, read: Revision(0), stored: VecDeque::new(), debts: Debts::default() }
+        Self { ledger, recent, read: Revision(0), stored: BTreeMap::new(), debts: Debts::default() }
     }
 
     /// Has the recent blocks kept, or frees all blocks.
@@ -97,8 +110,12 @@ impl<S: Storage> Blocks<S> {
         }
     }
 
-    pub(super) fn forget_stored(&mut self) {
-        self.stored.clear();
+    /// Frees the blocks of the changelog in which none of these cursors lies.
+    pub(super) fn release(&mut self, cursors: impl Iterator<Item = Revision>) {
+        if !self.stored.is_empty() {
+            let cursors = BTreeSet::from_iter(cursors);
+            self.stored.retain(|last, it| cursors.range(it.block.first()..=*last).next().is_some());
+        }
     }
 
     /// A revision that the ledger has reached; its newest one if `reads` is set.
@@ -122,32 +139,49 @@ impl<S: Storage> Blocks<S> {
         self.recent.find(revision).is_none().then_some(until_ms)
     }
 
-    /// Passes the first block with a change at or after a revision to `read`. Returns about the bytes that this looked
-    /// at, or `None` if the ledger has the revision and no such block.
+    /// Passes the first block with a change at or after a revision to `read`, which returns the revision that it needs next. Returns
+    /// about the bytes that this looked at, or `None` if the ledger has the revision and no such block.
     pub(super) fn visit(
         &mut self,
         revision: Revision,
         (client, now_ms): (&ClientId, u64),
-        read: impl FnOnce(&BlockChanges, &S) -> Result<(), ReadError>,
+        read: impl FnOnce(&BlockChanges, &S) -> Result<Revision, ReadError>,
     ) -> Result<Option<usize>, ReadError> {
         let storage = self.ledger.storage();
         if let Some(block) = self.recent.find(revision) {
-            return read(&block, storage).map(|()| Some(size_of_val(block.changes())));
+            return read(&block, storage).map(|_| Some(size_of_val(block.changes())));
         }
-        let holds = |block: &BlockChanges| (block.first()..=block.last()).contains(&revision);
-        let kept = self.stored.iter().position(holds).and_then(|at| self.stored.remove(at));
-        let paid = kept.as_ref().map_or(0, BlockChanges::bytes);
-        let Some(block) = kept.map_or_else(|| load(storage, revision), |block| Ok(Some(block)))?
-        else {
-            return Ok(None);
+        let found = self.stored.range(revision..).next();
+        let last = found.filter(|(_, it)| it.block.first() <= revision).map(|(last, _)| *last);
+        let (block, paid) = match last.and_then(|last| self.stored.remove(&last)) {
+            Some(kept) => (Some(kept.block), kept.bytes),
+            None => (load(storage, revision)?, 0),
         };
-        let result = read(&block, storage);
-        let bytes = block.bytes() - paid + SEEK_BYTES;
+        let Some(block) = block else { return Ok(None) };
+        let next = read(&block, storage);
+        let stored = Stored { bytes: block.bytes(), block, read_ms: now_ms };
+        let bytes = stored.bytes - paid + SEEK_BYTES;
         let charge = Offence::Read { operations: 0, result: bytes };
         self.debts.charge(client, charge, Duration::from_millis(now_ms));
-        self.stored.push_front(block);
-        self.stored.truncate(STORED_MAX);
-        result.map(|()| Some(bytes))
+        // Other feeds may still be within a block that was kept.
+        if last.is_some() || next.as_ref().is_ok_and(|next| *next <= stored.block.last()) {
+            self.keep(stored);
+        }
+        next.map(|_| Some(bytes))
+    }
+
+    /// Keeps a block if it fits. It displaces none that is being read, since feeds take turns and would all lose their blocks.
+    fn keep(&mut self, new: Stored) {
+        let fits = |stored: &BTreeMap<Revision, Stored>| {
+            let bytes: usize = stored.values().map(|it| it.bytes).sum();
+            stored.len() < STORED_MIN || bytes + new.bytes <= STORED_BYTES_MAX
+        };
+        if !fits(&self.stored) {
+            self.stored.retain(|_, it| new.read_ms < it.read_ms + STALLED_MS);
+        }
+        if fits(&self.stored) {
+            self.stored.insert(new.block.last(), new);
+        }
     }
 }
 

@@ -175,9 +175,7 @@ impl<S: Storage, C: Copy + Ord> FeedHost<S, C> {
             }
             !lacks
         });
-        if is_heartbeat && self.feeds.values().all(|feed| feed.cursor.revision > current) {
-            self.blocks.forget_stored();
-        }
+        self.blocks.release(self.feeds.values().map(|feed| feed.cursor.revision));
         Some(due_ms)
     }
 }
@@ -237,8 +235,9 @@ impl Feed {
                 return Ok(Some(until_ms));
             }
             let (revision, client) = (self.cursor.revision, self.client);
-            let take =
-                |block: &BlockChanges, storage: &S| self.take(block, storage, sent_max, changes);
+            let take = |block: &BlockChanges, storage: &S| {
+                self.take(block, storage, sent_max, changes).map(|()| self.cursor.revision)
+            };
             match blocks.visit(revision, (&client, now_ms), take)? {
                 Some(bytes) => looked_bytes += bytes,
                 // The revision of the switch has changed no key.

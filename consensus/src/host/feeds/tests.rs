@@ -1,10 +1,11 @@
 use super::*;
 use crate::clients::frames::feed_wire::{FEEDS_MAX, HEARTBEAT_MS};
-use crate::execution::executor::fixture::{ADMIN, key};
+use crate::execution::executor::fixture::{ADMIN, counted, key};
 use crate::execution::executor::switched::Store;
 use crate::execution::kv::Transaction;
 use crate::execution::kv::call::{Call, Delete, KeyRange, Op, Put, Txn};
 use crate::execution::memory_storage::MemoryStorage;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// A ledger and its feeds. Each connection has one feed, and is its name.
 struct Replica {
@@ -139,6 +140,34 @@ fn a_feed_stops_without_credit_or_capacity_even_inside_a_revision_and_goes_on_th
     replica.links.capacity = None;
     replica.now_ms += HEARTBEAT_MS;
     assert_eq!((replica.said().as_str(), replica.host.count()), ("", 0));
+}
+
+#[test]
+fn late_feeds_read_their_blocks_once_although_they_take_turns_and_one_stalls() {
+    const FEEDS: u8 = 12;
+    const VALUE_BYTES: usize = 300 << 10;
+    let mut replica = Replica::new(Store::switched());
+    for feed in 0..FEEDS {
+        let large = |number| Op::from(Put::new(format!("{feed}/{number}"), vec![0; VALUE_BYTES]));
+        replica.block([Txn { then: (0..6).map(large).collect(), ..Txn::default() }.into()]);
+    }
+    let (storage, reader) = counted(&replica.store.storage);
+    let mut host = FeedHost::new(reader, Arc::default(), HEARTBEAT_MS);
+    let ask = |host: &mut FeedHost<_, _>, feed, demand| {
+        host.request(feed, key(feed).public(), Request { feed: FEED, demand });
+    };
+    for feed in 0..FEEDS {
+        let filter = Filter::covering([&KeyRange::prefix(format!("{feed}/"))], false);
+        let from = start_of(Revision(2 + u64::from(feed)));
+        ask(&mut host, feed, Demand::Open { filter, from });
+    }
+    for round in 0..20 {
+        host.serve(round * 100, &mut replica.links);
+        (1..FEEDS).for_each(|feed| ask(&mut host, feed, Demand::Acknowledge(u64::MAX)));
+    }
+    let changes: usize = replica.links.sent.iter().map(|(_, report)| report.changes.len()).sum();
+    assert_eq!(changes, 4 + 6 * usize::from(FEEDS - 1));
+    assert_eq!(storage.copied_bytes.load(Relaxed) / (6 * VALUE_BYTES), usize::from(FEEDS));
 }
 
 #[test]
