@@ -29,7 +29,7 @@ pub enum Cause {
     Denied,
     /// The store has no space.
     Full,
-    /// An object is in a storage class from which it cannot be read.
+    /// An object is in a storage class from which it has to be restored before it can be read.
     Cold,
     /// There is no archive at this place, as when a disk is not mounted.
     NoMarker,

@@ -90,7 +90,7 @@ impl Bucket {
     pub fn exports(&self) -> String {
         format!(
             "unset $(env | grep -o '^AWS_[A-Z0-9_]*') CONCLAVE_ARCHIVE_MACHINE_ROLE; export NO_PROXY='*' AWS_SHARED_CREDENTIALS_FILE=/dev/null \
-             AWS_ENDPOINT_URL=http://{} AWS_ACCESS_KEY_ID={ACCESS_KEY} AWS_SECRET_ACCESS_KEY={SECRET_KEY}",
+             AWS_CONFIG_FILE=/dev/null AWS_ENDPOINT_URL=http://{} AWS_ACCESS_KEY_ID={ACCESS_KEY} AWS_SECRET_ACCESS_KEY={SECRET_KEY}",
             self.proxy
         )
     }

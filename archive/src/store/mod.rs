@@ -1,9 +1,15 @@
 //! A folder or a bucket, with calls that block, take bounded time, and end at once when the process stops.
 
 mod bucket;
+mod certificates;
+mod connection;
 mod folder;
 mod large;
+mod profile;
 mod runner;
+mod settings;
+#[cfg(test)]
+mod tests;
 mod words;
 
 pub use runner::Stop;
@@ -14,13 +20,21 @@ use conclave_config::archive::Location;
 use folder::Folder;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use object_store::path::Path;
-use object_store::{GetOptions, ObjectStore, ObjectStoreExt as _, PutMode};
+use object_store::{GetOptions, ObjectStore, ObjectStoreExt as _, PutMode, PutPayload};
 use runner::Runner;
+use settings::{Settings, Variables};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
+use words::Refusal;
 
 /// The most objects that are taken from one listing. A folder has at most half as many segments.
 const LISTED_MAX: usize = 1 << 17;
+
+/// A write is tried so many times, with this pause, while the store reports another write of the same object.
+const CREATE_TRIES: usize = 4;
+const CONFLICT_PAUSE: Duration = Duration::from_millis(250);
 
 /// What a process needs to reach a store, beside its location and the environment.
 #[derive(Clone, Debug, Default)]
@@ -37,14 +51,24 @@ pub struct Access {
 /// The objects of one archive. Cheap to clone.
 #[derive(Clone)]
 pub struct Store {
-    objects: Arc<dyn ObjectStore>,
-    /// The same objects, through a client with the patience that a write needs.
-    uploads: Arc<dyn ObjectStore>,
+    clients: Clients,
+    /// Whether the store has demanded checksums. Others get none, since Cloudflare R2 refuses them in the parts of an upload.
+    needs_checksums: Arc<AtomicBool>,
     folder: Option<Arc<Folder>>,
     /// For a bucket, its endpoint and the origin of its keys, in words.
     settings: Option<String>,
     place: String,
     runner: Arc<Runner>,
+}
+
+/// Three ways to the same objects.
+#[derive(Clone)]
+struct Clients {
+    reads: Arc<dyn ObjectStore>,
+    /// It waits as long as a write needs.
+    writes: Arc<dyn ObjectStore>,
+    /// It also sends a checksum with each write.
+    checksummed: Arc<dyn ObjectStore>,
 }
 
 impl Store {
@@ -53,39 +77,40 @@ impl Store {
     /// # Errors
     /// If a bucket's credentials are missing or malformed, or a folder does not exist.
     pub fn open(location: &Location, access: &Access) -> Result<Self, ArchiveError> {
+        let variables = std::env::vars_os().filter_map(|(name, value)| {
+            Some((name.into_string().ok()?, value.into_string().ok()?))
+        });
+        Self::open_with(location, access, &variables.collect())
+    }
+
+    fn open_with(
+        location: &Location,
+        access: &Access,
+        variables: &Variables,
+    ) -> Result<Self, ArchiveError> {
         let runner = Arc::new(Runner::new(access.stop.clone())?);
-        let (([objects, uploads], settings), folder) = match location {
+        let (clients, settings, folder, place) = match location {
             Location::Bucket { name, prefix } => {
-                let variables = std::env::vars_os().filter_map(|(name, value)| {
-                    Some((name.into_string().ok()?, value.into_string().ok()?))
-                });
-                (
-                    bucket::open(
-                        name,
-                        prefix,
-                        &variables.collect(),
-                        access.credentials.as_deref(),
-                    )?,
-                    None,
-                )
+                let refused = |why| Cause::Settings.because(why);
+                let settings =
+                    Settings::resolve(variables, access.credentials.as_deref()).map_err(refused)?;
+                let clients = bucket::open(name, prefix, &settings).map_err(refused)?;
+                let place = format!("{location} {}", settings.endpoint().unwrap_or_default().trim_end_matches('/'));
+                (clients, Some(settings.describe()), None, place)
             }
             Location::Folder(path) => {
                 let folder = Arc::new(Folder { path: path.clone(), spared: access.spared.clone() });
                 let opened = Arc::clone(&folder);
-                let objects: Arc<dyn ObjectStore> =
+                let reads: Arc<dyn ObjectStore> =
                     Arc::new(runner.blocking("open the folder", move || opened.open())??);
-                (([Arc::clone(&objects), objects], None), Some(folder))
+                let (writes, checksummed) = (Arc::clone(&reads), Arc::clone(&reads));
+                // Links are not followed, since whoever has the store could redirect one.
+                let absolute = std::path::absolute(path).unwrap_or_else(|_| path.clone());
+                let place = PathBuf::from_iter(&absolute).display().to_string();
+                (Clients { reads, writes, checksummed }, None, Some(folder), place)
             }
         };
-        let place = match location {
-            // Links are not followed, since whoever has the store could redirect one.
-            Location::Folder(path) => {
-                let path = std::path::absolute(path).unwrap_or_else(|_| path.clone());
-                PathBuf::from_iter(&path).display().to_string()
-            }
-            Location::Bucket { .. } => location.to_string(),
-        };
-        Ok(Self { objects, uploads, folder, settings, place, runner })
+        Ok(Self { clients, needs_checksums: Arc::default(), folder, settings, place, runner })
     }
 
     /// Where it is, in words that do not depend on the working directory or on the credentials.
@@ -96,8 +121,8 @@ impl Store {
     /// A whole object; `None` if there is none.
     pub(crate) fn get(&self, name: &str, bytes_max: u64) -> Result<Option<Bytes>, ArchiveError> {
         let found = self.call(&format!("read {name}"), async {
-            let found = match self.objects.get(&name.into()).await {
-                Err(object_store::Error::NotFound { .. }) => return Ok(Ok(None)),
+            let found = match self.clients.reads.get(&name.into()).await {
+                Err(error) if is_absence(&error) => return Ok(Ok(None)),
                 found => found?,
             };
             let size = found.meta.size;
@@ -115,11 +140,16 @@ impl Store {
     pub(crate) fn get_start(&self, name: &str, bytes: u64) -> Result<Option<Bytes>, ArchiveError> {
         self.call(&format!("read {name}"), async {
             let path = name.into();
-            match self.objects.get_opts(&path, GetOptions::new().with_range(Some(0..bytes))).await {
+            match self
+                .clients
+                .reads
+                .get_opts(&path, GetOptions::new().with_range(Some(0..bytes)))
+                .await
+            {
                 Ok(found) => found.bytes().await.map(Some),
-                Err(object_store::Error::NotFound { .. }) => Ok(None),
+                Err(error) if is_absence(&error) => Ok(None),
                 // An empty object has no range.
-                Err(error) => match self.objects.head(&path).await {
+                Err(error) => match self.clients.reads.head(&path).await {
                     Ok(found) if found.size == 0 => Ok(Some(Bytes::new())),
                     Ok(_) | Err(_) => Err(error),
                 },
@@ -130,16 +160,29 @@ impl Store {
     /// Writes an object durably, unless there is one with this name. Returns whether it did.
     pub(crate) fn create(&self, name: &str, bytes: Vec<u8>) -> Result<bool, ArchiveError> {
         self.make_room(name, bytes.len())?;
-        self.call(&format!("write {name}"), async {
-            match self.uploads.put_opts(&name.into(), bytes.into(), PutMode::Create.into()).await {
-                Err(object_store::Error::AlreadyExists { .. }) => Ok(false),
-                written => written.map(|_| true),
+        let (action, path) = (format!("write {name}"), Path::from(name));
+        let (bytes, mut tries) = (PutPayload::from(bytes), 0);
+        loop {
+            let write = self.writer().put_opts(&path, bytes.clone(), PutMode::Create.into());
+            let Err(error) = self.runner.wait(&action, write)? else { return Ok(true) };
+            // The library reports this as an existing object, but the other write may still fail.
+            let is_conflict = Refusal::of(&error).is_some_and(|it| it.has_status("409"));
+            if matches!(error, object_store::Error::AlreadyExists { .. }) && !is_conflict {
+                return Ok(false);
             }
-        })
+            tries += 1;
+            let goes_on = tries < CREATE_TRIES
+                && (self.adopts_checksums(&error)
+                    || (is_conflict && self.runner.pause(CONFLICT_PAUSE)));
+            if !goes_on {
+                let error = words::explain_creation(&action, &error);
+                return Err(error.with_settings(self.settings.clone()));
+            }
+        }
     }
 
     pub(crate) fn delete(&self, name: &str) -> Result<(), ArchiveError> {
-        self.call(&format!("delete {name}"), self.objects.delete(&name.into()))
+        self.call(&format!("delete {name}"), self.clients.reads.delete(&name.into()))
     }
 
     /// The names and sizes of the objects in a folder whose names come after this one, in any order.
@@ -150,7 +193,8 @@ impl Store {
     ) -> Result<Vec<(String, u64)>, ArchiveError> {
         let start = format!("{folder}/");
         let listing = self
-            .objects
+            .clients
+            .reads
             .list_with_offset(Some(&folder.into()), &Path::from(format!("{start}{after}")));
         let found = listing.take(LISTED_MAX + 1).map_ok(|it| {
             (it.location.as_ref().strip_prefix(&start).unwrap_or_default().to_owned(), it.size)
@@ -168,13 +212,25 @@ impl Store {
     pub(crate) fn folders(&self, folder: &str) -> Result<Vec<String>, ArchiveError> {
         let listed = self.call(
             &format!("list {folder}"),
-            self.objects.list_with_delimiter(Some(&folder.into())),
+            self.clients.reads.list_with_delimiter(Some(&folder.into())),
         )?;
         Ok(listed
             .common_prefixes
             .iter()
             .filter_map(|it| it.filename().map(str::to_owned))
             .collect())
+    }
+
+    fn writer(&self) -> &dyn ObjectStore {
+        let Clients { writes, checksummed, .. } = &self.clients;
+        &**if self.needs_checksums.load(Relaxed) { checksummed } else { writes }
+    }
+
+    /// Whether this failure is a demand for checksums, which later writes then meet.
+    fn adopts_checksums(&self, error: &object_store::Error) -> bool {
+        let is_demanded = Refusal::of(error).is_some_and(|it| it.demands_checksum());
+        self.needs_checksums.fetch_or(is_demanded, Relaxed);
+        is_demanded
     }
 
     /// Refuses a write that would fill the replica's own disk.
@@ -185,7 +241,7 @@ impl Store {
             return Ok(());
         }
         Err(Cause::Full.because(format!(
-            "cannot {action}: it would leave less than 512 MiB free on the replica's disk"
+            "cannot {action}: it would leave less than 512 MiB free on the replica's disk; free some space, or move the archive"
         )))
     }
 
@@ -194,8 +250,16 @@ impl Store {
         action: &str,
         call: impl Future<Output = object_store::Result<T>>,
     ) -> Result<T, ArchiveError> {
-        self.runner
-            .wait(action, call)?
-            .map_err(|error| words::explain(action, &error).with_settings(self.settings.clone()))
+        self.runner.wait(action, call)?.map_err(|error| self.explain(action, &error))
     }
+
+    fn explain(&self, action: &str, error: &object_store::Error) -> ArchiveError {
+        words::explain(action, error).with_settings(self.settings.clone())
+    }
+}
+
+/// Whether only the object is missing, and not its bucket.
+fn is_absence(error: &object_store::Error) -> bool {
+    matches!(error, object_store::Error::NotFound { .. })
+        && !Refusal::of(error).is_some_and(|it| it.has_code("NoSuchBucket"))
 }

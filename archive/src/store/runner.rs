@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Notify;
 
-/// The longest that one call may take. A segment of 16 MiB gets through in it at 0.25 Mbit/s.
+/// The longest that one call may take. A segment gets through in it at 0.25 Mbit/s, and a part of a snapshot at 1 Mbit/s.
 const CALL_MAX: Duration = Duration::from_secs(600);
 
 /// The time that a call still gets when the process stops, if it only cleans up.
@@ -72,7 +72,7 @@ impl Runner {
                 biased;
                 () = self.stop.wait() => Err(Cause::Stopped.because("the process is stopping")),
                 done = tokio::time::timeout(CALL_MAX, call) => done.map_err(|_| {
-                    Cause::Unreachable.because(format!("cannot {action}: the store takes more than {} s", CALL_MAX.as_secs()))
+                    Cause::Unreachable.because(format!("cannot {action}: the store takes more than {} s; check the store and the link to it", CALL_MAX.as_secs()))
                 }),
             }
         })
@@ -86,6 +86,11 @@ impl Runner {
     ) -> Result<T, ArchiveError> {
         let done = self.wait(action, async { tokio::task::spawn_blocking(call).await })?;
         done.map_err(|error| Cause::Unreachable.because(format!("cannot {action}: {error}")))
+    }
+
+    /// As [`Stop::sleep`].
+    pub(super) fn pause(&self, time: Duration) -> bool {
+        self.stop.sleep(time)
     }
 
     pub(super) fn clean_up(&self, call: impl Future) {
