@@ -137,10 +137,12 @@ pub fn init(
 /// Some stores ignore the condition of a write.
 fn check_creation(store: &Store) -> Result<(), ArchiveError> {
     let name = format!("probe-{:016x}", rand::random::<u64>());
-    let created = [store.create(&name, vec![1])?, store.create(&name, vec![2])?];
+    // The first write finds its own object if its reply was lost and it was repeated.
+    store.create(&name, vec![1])?;
+    let is_replaced = store.create(&name, vec![2])?;
     // The credentials need not allow deleting, and readers ignore this object.
     let _ = store.delete(&name);
-    if created == [true, false] {
+    if !is_replaced {
         return Ok(());
     }
     Err(Cause::Settings.because(

@@ -95,7 +95,10 @@ impl Store {
                 let settings =
                     Settings::resolve(variables, access.credentials.as_deref()).map_err(refused)?;
                 let clients = bucket::open(name, prefix, &settings).map_err(refused)?;
-                let place = format!("{location} {}", settings.endpoint().unwrap_or_default().trim_end_matches('/'));
+                let place = format!(
+                    "{location} {}",
+                    settings.endpoint().unwrap_or_default().trim_end_matches('/')
+                );
                 (clients, Some(settings.describe()), None, place)
             }
             Location::Folder(path) => {
