@@ -2,7 +2,7 @@
 
 use conclave_application::Input;
 use conclave_application::declaration::{Place, are_envelope_fields};
-use conclave_consensus::clients::json_fields::of_object;
+use conclave_consensus::clients::json_outline::Part;
 use conclave_consensus::clients::sealing::inputs::Wrapped;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 use super::declaration::Declaration;
 use super::shape::Shape;
-use super::splicing::{DEPTH_MAX, items_of};
+use super::splicing::DEPTH_MAX;
 use crate::text::printable_start;
 
 /// The digits of an envelope up to the end of its commitment. Every real one has more.
@@ -95,7 +95,8 @@ impl<'d, 'a> Inspection<'d, 'a> {
             Self { shape: None, exposed: Vec::new(), undeclared: None, nearest_secret: None };
         let mut walk = Walk { dummies, path: Vec::new(), found };
         let root = declaration.root(input).map(|place| Match { place, is_sure: true });
-        let shape = serde_json::from_str(json).ok().and_then(|value| walk.visit(value, root));
+        let shape =
+            serde_json::from_str(json).ok().and_then(|value| walk.visit(&Part::of(value), root));
         Self { shape, ..walk.found }
     }
 
@@ -117,13 +118,13 @@ impl<'d> Match<'d> {
 }
 
 impl<'d, 'a> Walk<'d, 'a, '_> {
-    fn visit(&mut self, value: &'a RawValue, at: Option<Match<'d>>) -> Option<Shape> {
-        let (first, place) = (value.get().as_bytes()[0], at.map(|it| it.place));
+    fn visit(&mut self, value: &Part<'a>, at: Option<Match<'d>>) -> Option<Shape> {
+        let (first, place) = (value.text().as_bytes()[0], at.map(|it| it.place));
         let is_secret = place.is_some_and(Place::is_secret);
         if first == b'n' {
             return Some(Shape::leaf("null"));
         }
-        if is_secret && is_envelope(value) {
+        if is_secret && is_envelope(value.text()) {
             return Some(Shape::leaf(ENVELOPE));
         }
         let secret = place.and_then(Place::secret);
@@ -133,20 +134,20 @@ impl<'d, 'a> Walk<'d, 'a, '_> {
             _ if self.path.len() == DEPTH_MAX => None,
             b'{' => self.visit_object(value, at),
             b'[' => self.visit_array(value, at),
-            _ => self.dummies.of_scalar(value, place).map(Shape::Leaf),
+            _ => self.dummies.of_scalar(value.text(), place).map(Shape::Leaf),
         }
     }
 
-    fn visit_array(&mut self, value: &'a RawValue, at: Option<Match<'d>>) -> Option<Shape> {
+    fn visit_array(&mut self, value: &Part<'a>, at: Option<Match<'d>>) -> Option<Shape> {
         let sampled_items = at.map_or(0, |it| it.place.item_count());
         // serde reads a struct from an array too.
         let below = |index: usize| match at?.place.objects() {
             [names] if sampled_items == 0 => at?.below(at?.place.fields().get(names.get(index)?)),
             _ => at?.below(at?.place.item(index)),
         };
-        let items = items_of(value).into_iter().enumerate();
+        let items = value.items()?.enumerate();
         let items =
-            items.map(|(index, item)| self.visit_below(index.to_string(), item, below(index)));
+            items.map(|(index, item)| self.visit_below(index.to_string(), &item, below(index)));
         let mut items = items.collect::<Option<Vec<_>>>()?;
         // Lists of any length share a shape, as long as their items do.
         if sampled_items == 1 || (sampled_items == 0 && items.len() > TUPLE_ITEMS_MAX) {
@@ -156,11 +157,11 @@ impl<'d, 'a> Walk<'d, 'a, '_> {
         Some(Shape::Array(items))
     }
 
-    fn visit_object(&mut self, value: &'a RawValue, at: Option<Match<'d>>) -> Option<Shape> {
-        let fields = of_object(value).ok()?;
+    fn visit_object(&mut self, value: &Part<'a>, at: Option<Match<'d>>) -> Option<Shape> {
+        let fields = value.fields()?;
         if are_envelope_fields(fields.iter().map(|(name, _)| name.as_str())) {
             self.found.undeclared.get_or_insert_with(|| shown_path(&self.path));
-            return Some(if is_envelope(value) {
+            return Some(if is_envelope(value.text()) {
                 Shape::leaf(ENVELOPE)
             } else {
                 self.expose(value, None)
@@ -170,7 +171,7 @@ impl<'d, 'a> Walk<'d, 'a, '_> {
         for (name, field) in fields {
             let sampled = at.and_then(|it| it.below(it.place.fields().get(&name)));
             let entry = at.and_then(Match::entry).filter(|_| sampled.is_none());
-            let shape = self.visit_below(name.clone(), field, sampled.or(entry))?;
+            let shape = self.visit_below(name.clone(), &field, sampled.or(entry))?;
             if entry.is_some() && !self.dummies.names.contains(&name) {
                 entries.insert((name.parse::<i128>().is_ok(), shape));
             } else {
@@ -191,7 +192,7 @@ impl<'d, 'a> Walk<'d, 'a, '_> {
     fn visit_below(
         &mut self,
         step: String,
-        value: &'a RawValue,
+        value: &Part<'a>,
         at: Option<Match<'d>>,
     ) -> Option<Shape> {
         self.path.push(step);
@@ -200,18 +201,17 @@ impl<'d, 'a> Walk<'d, 'a, '_> {
         shape
     }
 
-    fn expose(&mut self, value: &'a RawValue, secret: Option<&'d str>) -> Shape {
+    fn expose(&mut self, value: &Part<'a>, secret: Option<&'d str>) -> Shape {
         let path =
             if self.found.exposed.is_empty() { shown_path(&self.path) } else { String::new() };
-        self.found.exposed.push(Exposed { value, path, secret });
+        self.found.exposed.push(Exposed { value: value.raw(), path, secret });
         Shape::leaf(ENVELOPE)
     }
 }
 
 impl Dummies<'_> {
     /// The dummy for a string, a number or a Boolean; `None` for a string that is not Unicode.
-    fn of_scalar(self, value: &RawValue, place: Option<&Place>) -> Option<String> {
-        let json = value.get();
+    fn of_scalar(self, json: &str, place: Option<&Place>) -> Option<String> {
         let text = if json.starts_with('"') {
             Some(serde_json::from_str::<String>(json).ok()?)
         } else {
@@ -260,12 +260,12 @@ pub(super) fn shown_path(path: &[impl AsRef<str>]) -> String {
 
 /// Whether this is neither null nor an envelope.
 pub(crate) fn is_plain(value: &RawValue) -> bool {
-    value.get() != "null" && !is_envelope(value)
+    value.get() != "null" && !is_envelope(value.get())
 }
 
 /// Whether this is an envelope that holds a ciphertext.
-pub(super) fn is_envelope(value: &RawValue) -> bool {
-    serde_json::from_str(value.get()).is_ok_and(|Wrapped { sealed, .. }| {
+pub(super) fn is_envelope(json: &str) -> bool {
+    serde_json::from_str(json).is_ok_and(|Wrapped { sealed, .. }| {
         sealed.len() >= SEALED_DIGITS_MIN && sealed.bytes().all(|it| it.is_ascii_hexdigit())
     })
 }

@@ -33,17 +33,19 @@ impl Shape {
         json
     }
 
-    /// Each object in this shape with its path, the outer ones first.
-    pub(super) fn objects(&self) -> Vec<(Vec<&str>, &Self)> {
-        let (mut found, mut open) = (Vec::new(), vec![(Vec::new(), self)]);
-        while let Some((path, shape)) = open.pop() {
-            let below = |step| [&path[..], &[step]].concat();
+    /// Each object in this shape with its path, the outer ones first. The list ends as soon as it has more than `most`.
+    pub(super) fn objects(&self, most: usize) -> Vec<(Vec<&str>, &Self)> {
+        let (mut found, mut path, mut open) = (Vec::new(), Vec::new(), vec![(0, None, self)]);
+        while let Some((depth, step, shape)) = open.pop().filter(|_| found.len() <= most) {
+            path.truncate(depth);
+            path.extend(step);
+            let depth = path.len();
             match shape {
                 Self::Leaf(_) => {}
-                Self::Array(items) => open.extend(items.iter().map(|it| (below("*"), it))),
+                Self::Array(items) => open.extend(items.iter().map(|it| (depth, Some("*"), it))),
                 Self::Object(fields) => {
-                    open.extend(fields.iter().map(|(name, it)| (below(name), it)));
-                    found.push((path, shape));
+                    open.extend(fields.iter().map(|(name, it)| (depth, Some(name.as_str()), it)));
+                    found.push((path.clone(), shape));
                 }
             }
         }

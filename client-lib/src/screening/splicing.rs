@@ -18,8 +18,3 @@ pub(crate) fn splice(json: &str, mut parts: Vec<(&RawValue, String)>) -> String 
     }
     spliced + &json[copied..]
 }
-
-/// The items of an array; none for any other value.
-pub(super) fn items_of(value: &RawValue) -> Vec<&RawValue> {
-    serde_json::from_str(value.get()).unwrap_or_default()
-}

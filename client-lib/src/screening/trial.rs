@@ -117,7 +117,7 @@ struct Trial<'a, P> {
 
 impl<P: Parser> Trial<'_, P> {
     async fn fault(&self) -> Result<Option<Fault>, ClientError> {
-        let objects = self.copy.objects();
+        let objects = self.copy.objects(OBJECTS_MAX);
         if objects.len() > OBJECTS_MAX {
             return Ok(Some(Fault::Untried));
         }

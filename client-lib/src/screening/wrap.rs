@@ -1,10 +1,10 @@
 //! The fields that a caller names for encryption, and where they lie in an input.
 
-use conclave_consensus::clients::json_fields::of_object;
+use conclave_consensus::clients::json_outline::Part;
 use serde_json::value::RawValue;
 
 use super::inspection::is_envelope;
-use super::splicing::{DEPTH_MAX, items_of};
+use super::splicing::DEPTH_MAX;
 use crate::error::ClientError;
 
 /// The fields of an input that the client encrypts, with their subject and their readers.
@@ -78,29 +78,29 @@ pub(crate) fn fields_named<'a>(input: &'a RawValue, name: &str) -> Vec<&'a RawVa
                 end.iter().zip(&wanted).all(|(step, it)| step == it || *it == "*")
             })
     };
-    search(input, &mut Vec::new(), &is_wanted, &mut found);
+    search(&Part::of(input), &mut Vec::new(), &is_wanted, &mut found);
     found
 }
 
 fn search<'a>(
-    value: &'a RawValue,
+    value: &Part<'a>,
     path: &mut Vec<String>,
     is_wanted: &dyn Fn(&[String]) -> bool,
     found: &mut Vec<&'a RawValue>,
 ) {
-    let parts = match value.get().as_bytes()[0] {
-        _ if is_wanted(path) => return found.push(value),
-        b'{' if path.len() < DEPTH_MAX && !is_envelope(value) => {
-            of_object(value).unwrap_or_default()
+    let parts = match value.text().as_bytes()[0] {
+        _ if is_wanted(path) => return found.push(value.raw()),
+        b'{' if path.len() < DEPTH_MAX && !is_envelope(value.text()) => {
+            value.fields().unwrap_or_default()
         }
         b'[' if path.len() < DEPTH_MAX => {
-            (0_usize..).map(|it| it.to_string()).zip(items_of(value)).collect()
+            (0_usize..).map(|it| it.to_string()).zip(value.items().into_iter().flatten()).collect()
         }
         _ => return,
     };
     for (step, part) in parts {
         path.push(step);
-        search(part, path, is_wanted, found);
+        search(&part, path, is_wanted, found);
         path.pop();
     }
 }

@@ -11,6 +11,7 @@
 //! | [`sealing`]   | how clients encrypt values, and how owners choose who can read them        |
 //! | [`events`]    | the events of an application, as one stream without gaps                   |
 //! | [`json_fields`] | the fields of a caller's JSON, as they were written                      |
+//! | [`json_outline`] | walks such JSON to any depth in linear time                             |
 //! | [`call_json`] | calls and their results as JSON                                            |
 
 pub mod account;
@@ -19,6 +20,7 @@ pub mod client;
 pub mod events;
 pub mod frames;
 pub mod json_fields;
+pub mod json_outline;
 pub mod lock;
 pub mod receipt;
 pub mod sealing;

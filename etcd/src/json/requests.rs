@@ -1,9 +1,10 @@
 //! Reads requests from JSON.
 
+use conclave_consensus::clients::json_outline::Part;
 use conclave_consensus::execution::kv::call::NESTING_MAX;
 use data_encoding::BASE64_NOPAD;
-use serde_json::value::RawValue;
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use tonic::{Code, Status};
 
 use crate::kv::requests::OPERATIONS_MAX;
@@ -27,7 +28,8 @@ pub(crate) trait FromJson: Sized {
     /// An empty body is a request without fields.
     fn from_json(body: &[u8]) -> Result<Self, Status> {
         let body = if body.trim_ascii().is_empty() { b"{}" } else { body };
-        Self::from_fields(&Fields::parse(body, 0)?)
+        let json = serde_json::from_slice(body).map_err(no_object)?;
+        Self::from_fields(&Fields::of(&Part::of(json), 0)?)
     }
 }
 
@@ -35,7 +37,7 @@ pub(crate) trait FromJson: Sized {
 /// Unknown fields are ignored.
 pub(crate) struct Fields<'a> {
     /// By their names without underscores and in lower case, since both `range_end` and `rangeEnd` are valid.
-    values: BTreeMap<String, &'a RawValue>,
+    values: BTreeMap<String, Part<'a>>,
     /// The number of objects around this one.
     depth: usize,
 }
@@ -127,22 +129,19 @@ impl FromJson for RequestOp {
 }
 
 impl<'a> Fields<'a> {
-    fn parse(text: &'a [u8], depth: usize) -> Result<Self, Status> {
+    fn of(object: &Part<'a>, depth: usize) -> Result<Self, Status> {
         // Each level of transactions is two objects deep: the operation, and its request.
         if depth > 2 * NESTING_MAX {
             return Err(TOO_MANY_OPS.into());
         }
-        let values: BTreeMap<String, &RawValue> =
-            serde_json::from_slice(text).map_err(|error| {
-                own(Code::InvalidArgument, format_args!("a JSON object was expected: {error}"))
-            })?;
+        let values = object.fields().ok_or_else(|| no_object("this is another value"))?;
         let values = values.into_iter().map(|(name, value)| (folded(&name), value)).collect();
         Ok(Self { values, depth })
     }
 
-    /// The text of a field that is present and not null.
-    fn get(&self, name: &str) -> Option<&'a str> {
-        self.values.get(&folded(name)).map(|value| value.get()).filter(|text| *text != "null")
+    /// A field that is present and not null.
+    fn get(&self, name: &str) -> Option<&Part<'a>> {
+        self.values.get(&folded(name)).filter(|value| value.text() != "null")
     }
 
     /// Reads a field by `read`, or returns an error that says what was `expected`.
@@ -152,10 +151,8 @@ impl<'a> Fields<'a> {
         expected: &str,
         read: impl FnOnce(&'a str) -> Option<T>,
     ) -> Result<T, Status> {
-        let Some(text) = self.get(name) else { return Ok(T::default()) };
-        read(text).ok_or_else(|| {
-            own(Code::InvalidArgument, format_args!("the field {name} must be {expected}"))
-        })
+        let Some(value) = self.get(name) else { return Ok(T::default()) };
+        read(value.text()).ok_or_else(|| must_be(name, expected))
     }
 
     /// Accepts both alphabets of base64, with or without padding.
@@ -190,28 +187,36 @@ impl<'a> Fields<'a> {
     }
 
     fn choices(&self, name: &str, names: &[&str]) -> Result<Vec<i32>, Status> {
-        self.scalar(name, &format!("a list of {}", names.join(", ")), |text| {
-            let items: Vec<&RawValue> = serde_json::from_str(text).ok()?;
-            items.iter().map(|item| chosen(item.get(), names)).collect()
+        self.scalar(name, &format!("a list of {}", names.join(", ")), |_| {
+            self.get(name)?.items()?.map(|item| chosen(item.text(), names)).collect()
         })
     }
 
     fn message<T: FromJson>(&self, name: &str) -> Result<Option<T>, Status> {
-        self.get(name).map(|text| self.inner(text)).transpose()
+        self.get(name).map(|value| self.inner(value)).transpose()
     }
 
     fn list<T: FromJson>(&self, name: &str) -> Result<Vec<T>, Status> {
-        let items: Vec<&RawValue> =
-            self.scalar(name, "a list", |text| serde_json::from_str(text).ok())?;
+        let Some(list) = self.get(name) else { return Ok(Vec::new()) };
+        let items = list.items().ok_or_else(|| must_be(name, "a list"))?;
+        let items = Vec::from_iter(items.take(OPERATIONS_MAX + 1));
         if items.len() > OPERATIONS_MAX {
             return Err(TOO_MANY_OPS.into());
         }
-        items.into_iter().map(|item| self.inner(item.get())).collect()
+        items.iter().map(|item| self.inner(item)).collect()
     }
 
-    fn inner<T: FromJson>(&self, text: &str) -> Result<T, Status> {
-        T::from_fields(&Fields::parse(text.as_bytes(), self.depth + 1)?)
+    fn inner<T: FromJson>(&self, value: &Part<'_>) -> Result<T, Status> {
+        T::from_fields(&Fields::of(value, self.depth + 1)?)
     }
+}
+
+fn no_object(why: impl Display) -> Status {
+    own(Code::InvalidArgument, format_args!("a JSON object was expected: {why}"))
+}
+
+fn must_be(name: &str, expected: &str) -> Status {
+    own(Code::InvalidArgument, format_args!("the field {name} must be {expected}"))
 }
 
 fn chosen(text: &str, names: &[&str]) -> Option<i32> {

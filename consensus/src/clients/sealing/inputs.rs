@@ -4,7 +4,7 @@
 //! field has to mean that this reader has checked the commitment, so the reader removes any that it finds. And no client sends
 //! one, because it would publish the value.
 
-use crate::clients::json_fields;
+use crate::clients::json_outline::Part;
 use conclave_crypto::envelope::Opening;
 use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use serde::de::value::MapDeserializer;
@@ -59,7 +59,9 @@ impl Wrapped {
 /// # Errors
 /// If the text is not JSON.
 pub fn open_all(json: &str, open: Opener<'_>) -> serde_json::Result<String> {
-    Ok(copy(serde_json::from_str(json)?, open, DEPTH_MAX))
+    let mut copied = String::with_capacity(json.len());
+    copy(&Part::of(serde_json::from_str(json)?), open, DEPTH_MAX, &mut copied);
+    Ok(copied)
 }
 
 /// The envelopes in a text, at any depth. One that is not JSON has none.
@@ -71,7 +73,7 @@ pub fn envelopes_in(json: &[u8]) -> Vec<Wrapped> {
         None
     };
     if let Ok(value) = serde_json::from_slice(json) {
-        copy(value, note, DEPTH_MAX);
+        copy(&Part::of(value), note, DEPTH_MAX, &mut String::new());
     }
     found
 }
@@ -83,7 +85,7 @@ pub fn envelopes_in(json: &[u8]) -> Vec<Wrapped> {
 pub fn envelopes_at(json: &[u8], is_wanted: &dyn Fn(&Wrapped) -> bool) -> Vec<(String, Wrapped)> {
     let mut found = Vec::new();
     if let Ok(value) = serde_json::from_slice(json) {
-        walk(value, &mut Vec::new(), &mut |path, envelope| {
+        walk(&Part::of(value), &mut Vec::new(), &mut |path, envelope| {
             if is_wanted(&envelope) {
                 let path = if found.len() < PATHS_MAX { path.join(".") } else { "…".to_owned() };
                 found.push((path, envelope));
@@ -123,37 +125,41 @@ pub fn has_opened(json: &str) -> bool {
     false
 }
 
-fn walk(value: &RawValue, path: &mut Vec<String>, on_envelope: &mut dyn FnMut(&[String], Wrapped)) {
-    let parts = match value.get().as_bytes().first() {
-        _ if path.len() == DEPTH_MAX => return,
-        Some(b'[') => {
-            let items: Vec<&RawValue> = serde_json::from_str(value.get()).unwrap_or_default();
-            Vec::from_iter((0..).map(|index: usize| index.to_string()).zip(items))
-        }
-        Some(b'{') => {
-            let mut fields = json_fields::of_object(value).unwrap_or_default();
-            fields.retain(|(name, _)| name != OPENED);
-            if let Some(envelope) = as_envelope(&fields) {
-                return on_envelope(path, envelope);
-            }
-            with_steps(&fields)
-        }
-        _ => return,
-    };
-    for (step, part) in parts {
+fn walk(value: &Part<'_>, path: &mut Vec<String>, on_envelope: &mut dyn FnMut(&[String], Wrapped)) {
+    if path.len() == DEPTH_MAX {
+        return;
+    }
+    let fields = kept_fields(value).unwrap_or_default();
+    if let Some(envelope) = as_envelope(&fields) {
+        return on_envelope(path, envelope);
+    }
+    let items =
+        (0..).map(|index: usize| index.to_string()).zip(value.items().into_iter().flatten());
+    for (step, part) in items.chain(with_steps(fields)) {
         path.push(step);
-        walk(part, path, on_envelope);
+        walk(&part, path, on_envelope);
         path.pop();
     }
 }
 
-fn as_envelope(fields: &[(String, &RawValue)]) -> Option<Wrapped> {
-    let fields = fields.iter().map(|(name, value)| (name.as_str(), *value));
+/// The fields of an object without any [`OPENED`].
+fn kept_fields<'a>(value: &Part<'a>) -> Option<Vec<(String, Part<'a>)>> {
+    let mut fields = value.fields()?;
+    fields.retain(|(name, _)| name != OPENED);
+    Some(fields)
+}
+
+fn as_envelope(fields: &[(String, Part<'_>)]) -> Option<Wrapped> {
+    // Any other value would be read again at each level.
+    if fields.is_empty() || !fields.iter().all(|(_, value)| value.text().starts_with('"')) {
+        return None;
+    }
+    let fields = fields.iter().map(|(name, value)| (name.as_str(), value.raw()));
     Wrapped::deserialize(MapDeserializer::new(fields)).ok()
 }
 
 /// The fields of an object, each under the name that it has in a path.
-fn with_steps<'a>(fields: &[(String, &'a RawValue)]) -> Vec<(String, &'a RawValue)> {
+fn with_steps<'a>(fields: Vec<(String, Part<'a>)>) -> Vec<(String, Part<'a>)> {
     let step = |name: &str| {
         let (mut characters, mut step) = (name.chars(), String::new());
         for character in characters.by_ref().take(NAME_CHARACTERS_MAX) {
@@ -166,44 +172,43 @@ fn with_steps<'a>(fields: &[(String, &'a RawValue)]) -> Vec<(String, &'a RawValu
     // Two long names may be the same once they are cut.
     let mut counts = BTreeMap::<String, (usize, usize)>::new();
     fields.iter().for_each(|(name, _)| counts.entry(step(name)).or_default().1 += 1);
-    let numbered = |(name, value): &(String, &'a RawValue)| {
-        let step = step(name);
+    let numbered = |(name, value): (String, Part<'a>)| {
+        let step = step(&name);
         let (seen, all) = counts.get_mut(&step).expect("it was counted");
         *seen += 1;
-        (if *all > 1 { format!("{step}#{seen}") } else { step }, *value)
+        (if *all > 1 { format!("{step}#{seen}") } else { step }, value)
     };
-    fields.iter().map(numbered).collect()
+    fields.into_iter().map(numbered).collect()
 }
 
-fn copy(value: &RawValue, open: Opener<'_>, levels: usize) -> String {
-    let text = value.get();
-    let copied = match (text.as_bytes().first(), levels.checked_sub(1)) {
-        (Some(b'['), Some(levels)) => {
-            serde_json::from_str(text).ok().map(|items: Vec<&RawValue>| {
-                format!(
-                    "[{}]",
-                    Vec::from_iter(items.iter().map(|it| copy(it, open, levels))).join(",")
-                )
-            })
+fn copy(value: &Part<'_>, open: Opener<'_>, levels: usize, out: &mut String) {
+    if !value.text().starts_with(['[', '{']) {
+        out.push_str(value.text());
+    } else if levels > 0
+        && let Some(items) = value.items()
+    {
+        out.push('[');
+        for (index, item) in items.enumerate() {
+            out.extend((index > 0).then_some(','));
+            copy(&item, open, levels - 1, out);
         }
-        (Some(b'{'), Some(levels)) => {
-            json_fields::of_object(value).ok().map(|it| copy_object(&it, open, levels))
+        out.push(']');
+    } else if levels > 0
+        && let Some(fields) = kept_fields(value)
+    {
+        out.push('{');
+        for (index, (name, field)) in fields.iter().enumerate() {
+            out.extend((index > 0).then_some(','));
+            out.extend([&json!(name).to_string(), ":"]);
+            copy(field, open, levels - 1, out);
         }
-        (Some(b'[' | b'{'), None) => None,
-        _ => Some(text.to_owned()),
-    };
-    copied.unwrap_or_else(|| json!(text).to_string())
-}
-
-fn copy_object(fields: &[(String, &RawValue)], open: Opener<'_>, levels: usize) -> String {
-    let kept = fields.iter().filter(|(name, _)| name != OPENED);
-    let parts = Vec::from_iter(
-        kept.map(|(name, value)| format!("{}:{}", json!(name), copy(value, open, levels))),
-    )
-    .join(",");
-    let plain = format!("{{{parts}}}");
-    let opened = serde_json::from_str(&plain).ok().and_then(|it| open(&it));
-    opened.map_or(plain, |opened| format!(r#"{{{parts},"{OPENED}":{opened}}}"#))
+        if let Some(opened) = as_envelope(&fields).and_then(|it| open(&it)) {
+            out.extend([",\"", OPENED, "\":", &opened]);
+        }
+        out.push('}');
+    } else {
+        out.push_str(&json!(value.text()).to_string());
+    }
 }
 
 #[cfg(test)]
