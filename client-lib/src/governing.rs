@@ -217,7 +217,8 @@ impl Client {
     }
 
     /// As [`Self::inquire`], for an operation that only reads.
-    pub(crate) async fn inquire_as(
+    #[doc(hidden)]
+    pub async fn inquire_as(
         &self,
         consistency: Consistency,
         read: &Operation,

@@ -290,7 +290,8 @@ fn after_all_replicas_were_restored_from_backups_a_home_fails_until_it_accepts_t
         assert!(outcome.code != 0 && outcome.stdout.is_empty(), "{line}: {outcome:?}");
         outcome.says(&["the ledger went back", &path]);
     };
-    let reads = ["get ship", "get s --prefix", "watch ship", "history ship", "get ship --at now"];
+    // A history comes last, because it adds blocks, which hide the loss from a later read.
+    let reads = ["get ship", "get s --prefix", "watch ship", "get ship --at now", "history ship"];
     for line in reads {
         // Each command has to notice the loss by itself.
         std::fs::write(&record, &unaware).expect("our own file");

@@ -177,6 +177,9 @@ fn what_the_voters_have_pruned_is_an_error_and_an_observer_or_an_archive_has_it(
             ""
         );
     }
+    let (_gateway, address) = crate::invoices::gateway(&cluster, 0, "127.0.0.1:0");
+    let (status, body) = http::get(address, "/conclave/v1/keys?key=u/other").expect("a response");
+    assert!(status == 200 && body.contains(r#""value":"1""#), "the present needs no block: {body}");
     let height = cluster.height();
     wait::until("the observer to catch up", || {
         let read =
@@ -292,6 +295,47 @@ fn an_envelope_outside_all_seals_is_a_plain_value_in_the_past_too() {
 }
 
 #[test]
+fn reads_of_the_present_add_no_block() {
+    const ROUNDS: u64 = 10;
+    let cluster = Cluster::start();
+    cluster.wait_owned();
+    sh(&cluster, STORY).succeeds();
+    let (_gateway, address) = crate::invoices::gateway(&cluster, 0, "127.0.0.1:0");
+    let routes = [
+        "keys?key=u/other",
+        "keys?prefix=u/",
+        "keys?key=u/other&at=now",
+        "changes?prefix=u/",
+        "applications",
+    ];
+    let routes = routes.map(|it| format!("curl -sSf 'http://{address}/conclave/v1/{it}'"));
+    let commands = [
+        "get u/other",
+        "get u/other --at now",
+        "history u/ --prefix",
+        "applications",
+        "members",
+        "organizations",
+        "limits",
+    ];
+    for read in routes.into_iter().chain(commands.map(|it| format!("client 1 {it}"))) {
+        let before = cluster.height();
+        sh(&cluster, &format!("for _ in $(seq {ROUNDS}); do {read}; done")).succeeds();
+        // A checkpoint adds blocks, and so does a read whose quorum is slow.
+        assert!(cluster.height() < before + ROUNDS, "{read}");
+    }
+}
+
+#[test]
+fn a_cluster_that_has_not_switched_still_serves_its_keys_over_http() {
+    let cluster = Cluster::start_with(&Setup::raft().unswitched());
+    cluster.conclave(0, &["put", "a", "1"]).succeeds();
+    let (_gateway, address) = crate::invoices::gateway(&cluster, 0, "127.0.0.1:0");
+    let (status, body) = http::get(address, "/conclave/v1/keys?key=a").expect("a response");
+    assert!(status == 200 && body.contains(r#""value":"1""#), "{body}");
+}
+
+#[test]
 fn http_pages_through_one_state_and_decodes_events() {
     let cluster = crate::invoices::start(Setup::default());
     let register = crate::invoices::drafts(0..5, 1 << 50);
@@ -311,8 +355,26 @@ fn http_pages_through_one_state_and_decodes_events() {
         }
     };
     let accept = || drop(cluster.conclave(1, &["call", "invoices", r#"{"accept":["acme/4"]}"#]));
-    let rows = pages("keys?prefix=invoices/inv/rows/", "entries", &accept);
+    let rows = pages("keys?prefix=invoices/inv/rows/&at=now", "entries", &accept);
     assert_eq!(Vec::from_iter(rows.iter().map(|it| it["version"].clone())), [1; 5]);
+    let add = || drop(cluster.conclave(0, &["put", "plain/9", "late"]).succeeds());
+    sh(&cluster, "for key in 1 2 3 4; do client 0 put plain/$key $key; done").succeeds();
+    let present = pages("keys?prefix=plain/", "entries", &add);
+    let mut past = pages("keys?prefix=plain/&at=now", "entries", &|| {});
+    assert_eq!(past.pop().expect("a row")["value"], "late");
+    for row in &mut past {
+        row.as_object_mut().and_then(|it| it.remove("written")).expect("an author");
+    }
+    assert_eq!((present.len(), &present), (4, &past));
+    let first: Value = get("keys?prefix=plain/&limit=1").1.parse().expect("JSON");
+    let after = first["next"].as_str().expect("a cursor");
+    assert_eq!(get(&format!("keys?prefix=other/&after={after}")).0, 400);
+    sh(
+        &cluster,
+        "client 0 put plain/1 new; client 0 compact $(client 0 get plain/1 -w json | jq .revision)",
+    )
+    .succeeds();
+    assert_eq!(get(&format!("keys?prefix=plain/&after={after}")).0, 409);
     let changes =
         pages("changes?prefix=invoices.events/&since=2020-01-01T00:00+01:00", "changes", &|| {});
     let events = Vec::from_iter(changes.iter().filter(|it| it["event"].is_string()));

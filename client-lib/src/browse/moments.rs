@@ -4,6 +4,7 @@ use conclave_config::date;
 use conclave_consensus::clients::frames::past_wire::{Query, Reply};
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::common::types::{Sequence, Timestamp};
+use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::kv::Transaction;
 use conclave_consensus::execution::past::Moment;
@@ -12,6 +13,7 @@ use std::time::Instant;
 
 use super::asking::{NoReply, ask_past};
 use super::{BrowseError, Browser, Mark};
+use crate::call_failure::CallFailure;
 use crate::client::{Client, Committed};
 use crate::error::ClientError;
 
@@ -46,13 +48,13 @@ impl Client {
 }
 
 impl Browser {
-    /// Finds a moment in the ledger. [`Moment::Now`] adds a block, and so does a time after the last block.
+    /// Finds a moment in the ledger. A time after the last block adds a block.
     ///
     /// # Errors
     /// If the ledger has not reached the moment, or the replicas no longer have its blocks.
     pub async fn locate(&mut self, moment: Moment) -> Result<Located, BrowseError> {
         let height = match moment {
-            Moment::Now => self.add_block().await?,
+            Moment::Now => self.present_height().await?,
             Moment::After(height) => height,
             Moment::Before(time) => return self.locate_time(time).await,
         };
@@ -114,6 +116,18 @@ impl Browser {
             Err(error @ (BrowseError::NoBlock { .. } | BrowseError::Client(_))) => Err(error),
             Ok(_) | Err(_) => Err(self.past_unavailable(&format!("block {height}"))),
         }
+    }
+
+    /// A height that covers all acknowledged writes. Only a cluster that has no barriers yet needs a new block for that.
+    async fn present_height(&mut self) -> Result<Sequence, BrowseError> {
+        if !self.client.observes() && self.client.cluster_version() >= ClusterVersion::GOVERNED {
+            match self.client.barrier().await {
+                Ok(tip) => return self.follow_members().await.map(|_| tip.height),
+                Err(CallFailure::Client(error)) => return Err(error.into()),
+                Err(CallFailure::Refused(_) | CallFailure::NotSwitched) => {}
+            }
+        }
+        self.add_block().await
     }
 
     /// Has an empty transaction ordered, and returns its height. An observer orders nothing, so its last block has to do.

@@ -19,16 +19,24 @@ use crate::cli::output::Failure;
 const PREFIX_DIGITS_MIN: usize = 4;
 
 /// Reads the configuration and the state of governance, with every decision that was final before the call. With PBFT
-/// that takes a block; a page that polls uses [`Client::overview`] instead.
+/// that takes a block, at whose time expired proposals are closed; a page that polls uses [`Client::overview`] instead.
 pub(in crate::cli) async fn overview(client: &Client) -> Result<Overview, Failure> {
-    overview_if_switched(client).await?.ok_or_else(|| GovernError::NotSwitched.into())
+    let Reply::Overview(overview) = send(client, &Operation::Show).await?.reply else {
+        return Err(unexpected());
+    };
+    Ok(*overview)
 }
 
-/// As [`overview`]; `None` if the cluster has not switched.
-pub(in crate::cli) async fn overview_if_switched(
+/// As [`overview`], for those who show no proposal. It adds no block.
+pub(in crate::cli) async fn settings(client: &Client) -> Result<Overview, Failure> {
+    settings_if_switched(client).await?.ok_or_else(|| GovernError::NotSwitched.into())
+}
+
+/// As [`settings`]; `None` if the cluster has not switched.
+pub(in crate::cli) async fn settings_if_switched(
     client: &Client,
 ) -> Result<Option<Overview>, Failure> {
-    match client.govern(&Operation::Show).await {
+    match client.inquire_as(Consistency::Linearizable, &Operation::Show).await {
         Ok(Governed { reply: Reply::Overview(overview), .. }) => Ok(Some(*overview)),
         Ok(_) => Err(unexpected()),
         Err(GovernError::NotSwitched) => Ok(None),
@@ -43,7 +51,8 @@ pub(in crate::cli) async fn clients(client: &Client) -> Result<Vec<ClientRow>, F
 
 /// Reads the applications, with every decision that was final before the call.
 pub(in crate::cli) async fn applications(client: &Client) -> Result<Deployments, Failure> {
-    let reply = send(client, &Operation::ListApplications).await?.reply;
+    let listed = client.inquire_as(Consistency::Linearizable, &Operation::ListApplications).await;
+    let reply = listed.map_err(explain)?.reply;
     let Reply::Applications(deployments) = reply else { return Err(unexpected()) };
     Ok(deployments)
 }

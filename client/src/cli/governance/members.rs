@@ -100,7 +100,7 @@ fn entry_row(member: &Member) -> [String; 5] {
 /// Reads the learners and owners, together with the proof of the voters that they belong to.
 async fn read(client: &Client) -> Result<(MembersFile, Governance), Failure> {
     for _ in 0..READS_MAX {
-        let Some(overview) = ask::overview_if_switched(client).await? else {
+        let Some(overview) = ask::settings_if_switched(client).await? else {
             return Ok(Default::default());
         };
         client.catch_up().await;

@@ -11,7 +11,7 @@ use crate::cli::output::{Failure, Format, Table, print_json};
 /// Lists the organizations.
 pub(in crate::cli) async fn organizations(common: &Common) -> Result<ExitCode, Failure> {
     let client = common.connect()?;
-    let overview = closing(&client, ask::overview(&client)).await?;
+    let overview = closing(&client, ask::settings(&client)).await?;
     let mut table = Table::new(&["organization", "prefixes", "quota", "owner without a vote"]);
     let mut rows = Vec::new();
     for (name, organization) in &overview.governance.organizations {
@@ -39,7 +39,7 @@ pub(in crate::cli) async fn organizations(common: &Common) -> Result<ExitCode, F
 /// Lists the limits.
 pub(in crate::cli) async fn limits(common: &Common) -> Result<ExitCode, Failure> {
     let client = common.connect()?;
-    let overview = closing(&client, ask::overview(&client)).await?;
+    let overview = closing(&client, ask::settings(&client)).await?;
     let (mut table, mut object) = (Table::new(&["limit", "value", "in the genesis"]), Map::new());
     for limit in &LIMIT_KEYS {
         let value = (limit.get)(&overview.configuration.limits);

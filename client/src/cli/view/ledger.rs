@@ -144,7 +144,8 @@ async fn history(State(site): State<Site>, Json(asked): Json<Key>) -> Reply {
 
 /// The beginning of a key's value, which the state still has when its block was pruned.
 async fn present_value(site: &Site, key: &[u8]) -> Result<Option<String>, Problem> {
-    let Some(entry) = site.client.get(key).await?.0 else { return Ok(None) };
+    let reader = (*site.client).clone().with_quorum_reads(true);
+    let Some(entry) = reader.get(key).await?.0 else { return Ok(None) };
     let is_sealed = site.client.protection(key, &entry.value, None) == Protection::Unreadable;
     let written = Written::InBlock(entry.mod_revision);
     let value = Provenance::default().shown(&site.client, (key, written), entry.value).await?;

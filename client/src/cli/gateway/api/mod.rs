@@ -3,8 +3,10 @@
 mod applications;
 mod events;
 mod ledger;
+mod pages;
 mod parameters;
 mod past;
+mod present;
 mod problem;
 mod sealed;
 
@@ -37,6 +39,9 @@ const LARGE_MAX: usize = 4;
 /// The most receipts and proofs that are fetched at once. Each has one request or value, and may wait for a checkpoint.
 const PROVING_MAX: usize = 64;
 
+/// The most present values of single keys that are read at once.
+const SINGLE_MAX: usize = 64;
+
 /// The most streams of events. Each may hold several megabytes for a slow reader.
 const STREAMS_MAX: usize = 128;
 
@@ -48,6 +53,7 @@ const LIMIT_MAX: u32 = 1000;
 const LIMIT_DEFAULT: u32 = 100;
 
 /// The routes, with the client that they use.
+#[derive(Clone)]
 pub(super) struct Api {
     client: Client,
     /// The client for streams of events, which must not wait behind calls.
@@ -55,7 +61,8 @@ pub(super) struct Api {
     streams: Arc<Semaphore>,
     allows_calls: bool,
     large: Arc<Semaphore>,
-    proving: Semaphore,
+    proving: Arc<Semaphore>,
+    single: Arc<Semaphore>,
 }
 
 impl OwnRoutes for Api {
@@ -102,7 +109,8 @@ impl Api {
             streams: Arc::new(Semaphore::new(STREAMS_MAX)),
             allows_calls,
             large: Arc::new(Semaphore::new(LARGE_MAX)),
-            proving: Semaphore::new(PROVING_MAX),
+            proving: Arc::new(Semaphore::new(PROVING_MAX)),
+            single: Arc::new(Semaphore::new(SINGLE_MAX)),
         }
     }
 
@@ -137,9 +145,20 @@ impl Api {
                     ..reading("open", move |body| self.open(body, discloses))
                 }
             }
-            ["keys"] => {
+            ["keys"] if query.has("at") => {
                 let asked = past::Asked::rows(&mut query)?;
                 reading("keys", move |_| self.past(asked))
+            }
+            ["keys"] => {
+                let asked = past::Asked::rows(&mut query)?;
+                reading("keys", move |_| async move {
+                    // Before cluster version 2 the store has no revisions, so only blocks keep the pages together.
+                    if self.client.has_switched().await {
+                        self.present(asked.paging).await
+                    } else {
+                        self.past(asked).await
+                    }
+                })
             }
             ["changes"] => {
                 let asked = past::Asked::period(&mut query)?;

@@ -3,16 +3,14 @@
 use conclave_client_lib::sealing::Protection;
 use conclave_config::ExitCode;
 use conclave_consensus::common::types::Sequence;
-use conclave_consensus::common::wire;
-use conclave_consensus::execution::kv::call::KeyRange;
 use conclave_consensus::execution::past::{Change, Cursor, Place, Selection};
-use data_encoding::HEXLOWER;
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
+use super::Api;
+use super::pages::{Paging, WRONG_AFTER, next_text};
 use super::parameters::Parameters;
 use super::problem::{Cause, Problem};
-use super::{Api, LIMIT_DEFAULT, LIMIT_MAX};
 use crate::cli::output::Failure;
 use crate::cli::past::{Line, Opener, Reader, When, Zone};
 
@@ -22,15 +20,15 @@ const TIME_MAX: Duration = Duration::from_secs(2);
 
 /// A request for one page.
 pub(super) struct Asked {
-    keys: KeyRange,
+    pub paging: Paging,
     span: Span,
     zone: Zone,
-    limit: u32,
     /// Whether a period may include a block that may lack deletes.
     allows_incomplete: bool,
-    /// The height that the first page has found, which keeps `now` from moving, and where this page begins.
-    after: Option<(Sequence, Cursor)>,
 }
+
+/// The height that the first page has found, which keeps `now` from moving, and where the next page begins.
+type After = (Sequence, Cursor);
 
 enum Span {
     At(When),
@@ -52,24 +50,17 @@ impl Asked {
     }
 
     fn new(query: &mut Parameters<'_>, span: Span) -> Result<Self, Problem> {
-        let keys = match (query.bytes("key"), query.bytes("prefix")) {
-            (Some(key), None) => KeyRange::key(key),
-            (None, Some(prefix)) => KeyRange::prefix(prefix),
-            _ => {
-                return Err(Cause::Malformed
-                    .because("give either the parameter key or the parameter prefix"));
-            }
-        };
+        let paging = Paging::of(query)?;
         let zone = query.literal("zone", Zone::parse)?.unwrap_or_default();
-        let limit = query.number("limit", 1..=LIMIT_MAX)?.unwrap_or(LIMIT_DEFAULT);
-        let after = query.parsed("after", "the `next` of the page before", |text| {
-            wire::decode(&HEXLOWER.decode(text.as_bytes()).ok()?, text.len()).ok()
-        })?;
-        Ok(Self { keys, span, zone, limit, allows_incomplete: false, after })
+        Ok(Self { paging, span, zone, allows_incomplete: false })
     }
 
-    async fn selection(self, reader: &mut Reader) -> Result<Selection, Failure> {
-        let Self { keys, span, after, .. } = self;
+    async fn selection(
+        self,
+        after: Option<After>,
+        reader: &mut Reader,
+    ) -> Result<Selection, Failure> {
+        let Self { paging: Paging { keys, .. }, span, .. } = self;
         let Some((height, cursor)) = after else {
             return match span {
                 Span::At(at) => reader.rows(keys, at).await,
@@ -85,20 +76,21 @@ impl Asked {
         whole
             .rest(&cursor)
             .filter(|_| !matches!(end, Some(When::Block(named)) if named != height))
-            .ok_or_else(|| Failure::invalid("after must be the `next` of the page before"))
+            .ok_or_else(|| Failure::invalid(WRONG_AFTER))
     }
 }
 
 impl Api {
     pub(super) async fn past(&self, asked: Asked) -> Result<String, Problem> {
+        let after = asked.paging.cursor()?;
         let _turn = self.large.acquire().await;
         let (limit, is_row, start) =
-            (asked.limit as usize, matches!(asked.span, Span::At(_)), Instant::now());
-        let is_one_value = is_row && asked.keys.single().is_some();
+            (asked.paging.limit as usize, matches!(asked.span, Span::At(_)), Instant::now());
+        let is_one_value = is_row && asked.paging.keys.single().is_some();
         let mut reader =
             Reader::of_cluster(&self.client, asked.zone.clone()).await.map_err(problem)?;
         reader.allows_incomplete = asked.allows_incomplete;
-        let selection = asked.selection(&mut reader).await.map_err(problem)?;
+        let selection = asked.selection(after, &mut reader).await.map_err(problem)?;
         let (mut pages, mut items, mut bytes, mut next) =
             (reader.pages(&selection), Vec::<Value>::new(), 0, None);
         while let Some(page) =
@@ -119,7 +111,7 @@ impl Api {
                 break;
             }
         }
-        let next = next.map(|cursor| HEXLOWER.encode(&wire::encode(&(selection.height(), cursor))));
+        let next = next.map(|cursor| next_text(&(selection.height(), cursor)));
         let mut json = json!({"height": selection.height().0, "mark": reader.mark().to_string(), "next": next, "warnings": reader.warnings()});
         json[if is_row { "entries" } else { "changes" }] = items.into();
         Ok(json.to_string())

@@ -1,0 +1,50 @@
+//! The parameters that the lists of keys and of changes share.
+
+use conclave_consensus::common::wire;
+use conclave_consensus::execution::kv::call::KeyRange;
+use data_encoding::HEXLOWER;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::parameters::Parameters;
+use super::problem::{Cause, Problem};
+use super::{LIMIT_DEFAULT, LIMIT_MAX};
+
+/// The refusal of a cursor that belongs to another list.
+pub(super) const WRONG_AFTER: &str = "after must be the `next` of the page before";
+
+/// The keys of a list, and the page of it that is wanted.
+pub(super) struct Paging {
+    pub keys: KeyRange,
+    pub limit: u32,
+    after: Option<Vec<u8>>,
+}
+
+impl Paging {
+    pub(super) fn of(query: &mut Parameters<'_>) -> Result<Self, Problem> {
+        let keys = match (query.bytes("key"), query.bytes("prefix")) {
+            (Some(key), None) => KeyRange::key(key),
+            (None, Some(prefix)) => KeyRange::prefix(prefix),
+            _ => {
+                return Err(Cause::Malformed
+                    .because("give either the parameter key or the parameter prefix"));
+            }
+        };
+        let limit = query.number("limit", 1..=LIMIT_MAX)?.unwrap_or(LIMIT_DEFAULT);
+        let after = query.parsed("after", "the `next` of the page before", |text| {
+            HEXLOWER.decode(text.as_bytes()).ok()
+        })?;
+        Ok(Self { keys, limit, after })
+    }
+
+    /// Where the page begins; `None` for the first one.
+    pub(super) fn cursor<C: DeserializeOwned>(&self) -> Result<Option<C>, Problem> {
+        let cursor = self.after.as_ref().map(|it| wire::decode(it, 2 * it.len()));
+        cursor.transpose().map_err(|_| Cause::Malformed.because(WRONG_AFTER))
+    }
+}
+
+/// A cursor as the field `next` has it.
+pub(super) fn next_text(cursor: &impl Serialize) -> String {
+    HEXLOWER.encode(&wire::encode(cursor))
+}
