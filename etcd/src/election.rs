@@ -25,7 +25,7 @@ use crate::messages::election::{
 use crate::messages::kv::{DeleteRangeRequest, PutRequest};
 use crate::messages::lease::LeaseGrantRequest;
 use crate::messages::{HeaderOnly, ResponseHeader};
-use crate::status::{COMPACTED, STOPPED, mismatched_reply};
+use crate::status::{COMPACTED, STOPPED, TOO_MANY_REQUESTS, mismatched_reply};
 
 /// The time to live of the lease that a contender gets if it names none, as in etcd.
 const DEFAULT_TTL_S: i64 = 60;
@@ -78,7 +78,7 @@ impl Gateway {
         request: CampaignRequest,
         exchange: &Exchange,
     ) -> Result<CampaignResponse, Status> {
-        let _waiting = self.metrics.streams.take(exchange.caller.id())?;
+        let _waiting = self.metrics.streams.take(exchange.caller.id()).ok_or(TOO_MANY_REQUESTS)?;
         let CampaignRequest { name, mut lease, value } = request;
         if lease == 0 {
             let granting = self.exchange(Arc::clone(&exchange.caller), "LeaseGrant");
@@ -119,7 +119,10 @@ impl Gateway {
         put: PutRequest,
         exchange: Exchange,
     ) -> Result<Contender, Status> {
-        let (key, _counted) = (put.key.clone(), self.metrics.streams.take(exchange.caller.id())?);
+        let (key, _counted) = (
+            put.key.clone(),
+            self.metrics.streams.take(exchange.caller.id()).ok_or(TOO_MANY_REQUESTS)?,
+        );
         let put = self.put(put, &exchange).await?;
         let written = put.header.unwrap_or_default().revision;
         let created = put.prev_kv.map_or(written, |earlier| earlier.create_revision);

@@ -1,6 +1,7 @@
 //! The state that all requests share.
 
 use conclave_consensus::execution::kv::call::Revision;
+use conclave_http::fitting_connections;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::watch;
 use tonic::Status;
@@ -13,6 +14,10 @@ use crate::messages::ResponseHeader;
 use crate::metrics::Metrics;
 use crate::namespace;
 use crate::own::OwnRoutes;
+
+/// The most connections of clients, and the most at the port for probes, which anybody may reach.
+const CONNECTIONS_MAX: usize = 8192;
+const PROBES_MAX: usize = 256;
 
 /// How the gateway presents itself: as the only member of an etcd cluster.
 #[derive(Clone, Debug)]
@@ -54,6 +59,15 @@ pub struct Options {
     pub own_routes: Option<Box<dyn OwnRoutes>>,
 }
 
+impl Options {
+    /// The most connections of clients and of probes. Beyond the limit of open files, no caller could connect, whatever its share is.
+    pub(crate) fn connections_max(&self) -> (usize, usize) {
+        let all = fitting_connections(CONNECTIONS_MAX + PROBES_MAX, self.open_files_max);
+        let probes = PROBES_MAX.min(all.div_ceil(16));
+        (all - probes, probes)
+    }
+}
+
 pub(crate) struct Gateway {
     pub options: Options,
     pub cluster: Box<dyn Cluster>,
@@ -74,7 +88,7 @@ impl Gateway {
         // Decoding a request and encoding a response take several times their size.
         let share =
             options.memory_limit.and_then(|it| usize::try_from(it / 8).ok()).unwrap_or(usize::MAX);
-        let (metrics, budget) = (Metrics::new(options.open_files_max), Budget::new(share));
+        let (metrics, budget) = (Metrics::new(options.connections_max().0), Budget::new(share));
         let (memory, latest) = (ResponseMemory::new(share), AtomicU64::new(0));
         let cluster = namespace::under(&options.namespace, cluster);
         let (needs, is_stopping) = (Vec::new(), watch::Sender::new(false));

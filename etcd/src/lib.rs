@@ -5,9 +5,9 @@
 //!
 //! | file                                              | job                                              |
 //! |---------------------------------------------------|--------------------------------------------------|
-//! | `server`, `listener`, `tls`, `revocation`         | accepts connections                              |
+//! | `server`, `listener`, `tls`, `revocation`         | accepts connections for `conclave-http`          |
 //! | `authority`, `huffman`                            | drops a header that the HTTP/2 server refuses    |
-//! | `caller`, `admission`, `capped`                   | identifies, authorizes and limits the caller     |
+//! | `caller`, `admission`                             | identifies and authorizes the caller             |
 //! | `routes`, `methods`                               | maps each path to its handler                    |
 //! | `body`, `grpc`, `json`, `messages`                | reads requests and writes responses              |
 //! | `memory`                                          | bounds the size of responses                     |
@@ -24,7 +24,6 @@ mod admission;
 mod authority;
 mod body;
 mod caller;
-mod capped;
 mod cluster;
 mod election;
 mod exchange;

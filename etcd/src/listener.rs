@@ -1,23 +1,14 @@
 //! The ports and Unix sockets on which the gateway accepts connections.
 
+use conclave_http::{ACCEPT_PAUSE, Io, tune};
 use conclave_system::unix_socket::{self, Peer, SocketFile};
 use conclave_system::users;
 use std::net::SocketAddr;
-use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::caller::{Caller, CallerId};
 use crate::log::is_news;
 use crate::tls::{Admitted, Tls};
-
-/// The pause after a connection could not be accepted, as when the process has too many open files.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-
-/// A connection of any kind. One boxed type keeps the HTTP server from being compiled for each.
-pub(crate) trait Connection: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
 
 pub(crate) enum Listener {
     Tcp(TcpListener, Option<Tls>),
@@ -80,7 +71,7 @@ impl Listener {
 
 /// A connection whose caller is known.
 pub(crate) struct Opened {
-    pub connection: Box<dyn Connection>,
+    pub connection: Box<dyn Io>,
     pub caller: Caller,
     /// Its certificates, if it has TLS.
     pub admitted: Option<Admitted>,
@@ -106,13 +97,13 @@ impl Accepted {
 
     /// Finds out who calls; `None` if the connection has failed.
     pub(crate) async fn open(self) -> Option<Opened> {
-        let (connection, caller, admitted): (Box<dyn Connection>, _, _) = match self {
+        let (connection, caller, admitted): (Box<dyn Io>, _, _) = match self {
             Self::Loopback(socket, caller) => {
-                socket.set_nodelay(true).ok()?;
+                tune(&socket).ok()?;
                 (Box::new(socket), caller, None)
             }
             Self::Tls(socket, from, tls) => {
-                socket.set_nodelay(true).ok()?;
+                tune(&socket).ok()?;
                 let to = socket.local_addr().ok()?;
                 let (connection, admitted) = tls.accept(socket, from).await?;
                 let names = admitted.names.clone();

@@ -1,6 +1,6 @@
 //! etcd's methods. Each has one handler, which serves it by gRPC and by JSON alike.
 
-use crate::status::STOPPED;
+use conclave_http::{LongLived, offload};
 use futures_util::stream;
 use futures_util::stream::StreamExt as _;
 use http::request::Parts;
@@ -15,6 +15,7 @@ use crate::exchange::Exchange;
 use crate::gateway::Gateway;
 use crate::grpc::{self, Messages};
 use crate::json::{self, FromJson, ToJson};
+use crate::status::{STOPPED, TOO_MANY_REQUESTS};
 
 /// Declares [`Method`] from the name, the gRPC service and the JSON routes of each.
 macro_rules! methods {
@@ -178,7 +179,7 @@ impl Unread<'_> {
 
     async fn unary<Q, R, F>(self, handler: impl FnOnce(Q) -> F) -> Served
     where
-        Q: Message + Default + FromJson,
+        Q: Message + Default + FromJson + 'static,
         R: Message + ToJson + 'static,
         F: Future<Output = Result<R, Status>>,
     {
@@ -187,15 +188,20 @@ impl Unread<'_> {
         let bytes_max =
             gateway.cluster.request_bytes_max() * if codec == Codec::Json { 2 } else { 1 };
         let (bytes, _permit) = gateway.budget.read(body, bytes_max).await?;
-        let request = match codec {
-            Codec::Grpc => grpc::decode(&bytes)?,
-            Codec::Json => Q::from_json(&bytes)?,
-        };
-        drop(bytes);
-        let response = handler(request).await?;
+        let request = offload(bytes.len(), async move {
+            match codec {
+                Codec::Grpc => grpc::decode(&bytes),
+                Codec::Json => Q::from_json(&bytes),
+            }
+        });
+        let response = handler(request.await?).await?;
         Ok(match codec {
             Codec::Grpc => grpc::encode(response),
-            Codec::Json => json::response(StatusCode::OK, response.to_json()),
+            Codec::Json => {
+                let bytes = response.encoded_len();
+                offload(bytes, async move { json::response(StatusCode::OK, response.to_json()) })
+                    .await
+            }
         })
     }
 
@@ -208,7 +214,8 @@ impl Unread<'_> {
         Q: Message + Default + FromJson + 'static,
         R: Message + ToJson + 'static,
     {
-        let permit = self.gateway.metrics.streams.take(exchange.caller.id())?;
+        let permit =
+            self.gateway.metrics.streams.take(exchange.caller.id()).ok_or(TOO_MANY_REQUESTS)?;
         let requests = match self.codec {
             Codec::Grpc => grpc::decode_stream(self.body),
             Codec::Json => json::decode_stream(self.body),
@@ -224,10 +231,12 @@ impl Unread<'_> {
                 None => Poll::Ready(None),
             }
         });
-        Ok(match self.codec {
+        let mut response = match self.codec {
             Codec::Grpc => grpc::encode_stream(responses),
             Codec::Json => json::encode_stream(responses.boxed()),
-        })
+        };
+        response.extensions_mut().insert(LongLived);
+        Ok(response)
     }
 }
 

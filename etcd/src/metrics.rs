@@ -1,5 +1,6 @@
 //! The gateway's metrics, as `/metrics` shows them.
 
+use conclave_http::{Capped, Connections};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -8,13 +9,7 @@ use prometheus_client::registry::Registry;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 use tonic::Code;
 
-use crate::capped::Capped;
-
-/// The most open connections.
-const CONNECTIONS_MAX: usize = 8192;
-
-/// The files that the process needs besides its callers' connections.
-const OTHER_FILES: usize = 64;
+use crate::caller::CallerId;
 
 /// The most open streams, and requests that wait for a lock.
 const STREAMS_MAX: usize = 8192;
@@ -30,15 +25,15 @@ pub(crate) struct Metrics {
     ready: Gauge,
     /// It has one series if the gateway has a certificate.
     expiry: Family<[(&'static str, &'static str); 1], Gauge>,
-    pub connections: Capped,
-    pub streams: Capped,
-    pub watches: Capped,
+    pub connections: Connections<CallerId>,
+    pub streams: Capped<CallerId>,
+    pub watches: Capped<CallerId>,
     /// The gauges of those three.
     open: [Gauge; 3],
 }
 
 impl Metrics {
-    pub(crate) fn new(files_max: Option<u64>) -> Self {
+    pub(crate) fn new(connections_max: usize) -> Self {
         let mut registry = Registry::with_prefix("conclave_gateway");
         let histogram: fn() -> Histogram = || Histogram::new(exponential_buckets(0.0005, 2.0, 16));
         let (durations, failures) = (Family::new_with_constructor(histogram), Family::default());
@@ -58,11 +53,8 @@ impl Metrics {
             registry.register(name, help, gauge.clone());
             gauge
         });
-        // Beyond the limit of open files, no caller could connect, whatever its share is.
-        let files = files_max.and_then(|it| usize::try_from(it).ok()).unwrap_or(usize::MAX);
-        let connections = CONNECTIONS_MAX.min(files - OTHER_FILES.min(files / 2));
-        let [connections, streams, watches] =
-            [connections, STREAMS_MAX, WATCHES_MAX].map(Capped::new);
+        let connections = Connections::new(connections_max);
+        let [streams, watches] = [STREAMS_MAX, WATCHES_MAX].map(Capped::new);
         Self { registry, durations, failures, ready, expiry, connections, streams, watches, open }
     }
 
@@ -82,10 +74,9 @@ impl Metrics {
             self.expiry.get_or_create(&[("certificate", "gateway")]).set(seconds.cast_signed());
         }
         self.ready.set(is_ready.into());
-        for (gauge, capped) in
-            self.open.iter().zip([&self.connections, &self.streams, &self.watches])
-        {
-            gauge.set(capped.count() as i64);
+        let counts = [self.connections.count(), self.streams.count(), self.watches.count()];
+        for (gauge, count) in self.open.iter().zip(counts) {
+            gauge.set(count as i64);
         }
         let mut text = String::new();
         // Writing to a string does not fail.
@@ -101,7 +92,7 @@ mod tests {
 
     #[test]
     fn no_two_metrics_have_the_same_name() {
-        let metrics = Metrics::new(None);
+        let metrics = Metrics::new(1);
         // The text leaves out a family that has no series.
         metrics.record("Put", Instant::now(), Some(Code::Unavailable));
         let text = metrics.text(true, Some(UNIX_EPOCH));

@@ -72,7 +72,7 @@ async fn not_ready(gateway: &Gateway) -> Option<String> {
 }
 
 fn own_trouble(gateway: &Gateway) -> Option<String> {
-    let is_full = gateway.metrics.connections.is_reached();
+    let is_full = gateway.metrics.connections.is_full();
     let full = is_full.then(|| "the gateway has as many connections as it allows".to_owned());
     gateway.needs.iter().find_map(Need::trouble).or_else(|| gateway.cluster.fault()).or(full)
 }
@@ -109,15 +109,31 @@ mod tests {
     use super::*;
     use crate::caller::CallerId;
     use crate::fixture::{Script, gateway};
+    use conclave_http::{Connections, Limits};
+    use std::future::pending;
+    use std::sync::Arc;
+    use tokio::io::AsyncWriteExt as _;
+    use tokio::sync::Notify;
 
     #[tokio::test]
-    async fn a_gateway_without_a_free_connection_is_not_ready() {
-        let gateway = gateway(&Script::default());
-        let mut held: Vec<_> = (0..)
-            .map_while(|uid| gateway.metrics.connections.take(CallerId::User(uid)).ok())
-            .collect();
+    async fn a_gateway_whose_connections_are_all_busy_is_not_ready() {
+        let mut gateway = Arc::into_inner(gateway(&Script::default())).unwrap();
+        gateway.metrics.connections = Connections::new(1);
+        let connection = gateway.metrics.connections.admit(CallerId::User(1)).unwrap();
+        assert_eq!(not_ready(&gateway).await, None, "a quiet connection would give way");
+        let ((mut caller, io), began) = (tokio::io::duplex(100), Arc::new(Notify::new()));
+        let begins = Arc::clone(&began);
+        let never = tower::service_fn(move |_| {
+            begins.notify_one();
+            pending::<Result<Response<Body>, Infallible>>()
+        });
+        let serving =
+            tokio::spawn(connection.serve(Box::new(io), Limits::default(), never, pending()));
+        caller.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
+        began.notified().await;
         assert!(not_ready(&gateway).await.is_some_and(|reason| reason.contains("connections")));
-        held.pop();
+        drop(caller);
+        serving.await.unwrap();
         assert_eq!(not_ready(&gateway).await, None);
     }
 }

@@ -1,5 +1,6 @@
 //! Maps each request that is admitted to its handler, and counts it.
 
+use conclave_http::LongLived;
 use futures_util::StreamExt as _;
 use http::header::{
     ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_ORIGIN, ALLOW, CONTENT_TYPE,
@@ -61,7 +62,9 @@ pub(crate) async fn respond(
                     }
                 };
                 events.await.map_or_else(own_response, |it| {
-                    (stream_response("text/event-stream", ending(it)), None)
+                    let mut response = stream_response("text/event-stream", ending(it));
+                    response.extensions_mut().insert(LongLived);
+                    (response, None)
                 })
             }
             // A browser may ask whether it may send `Last-Event-ID`.

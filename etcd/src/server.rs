@@ -1,50 +1,35 @@
 //! Accepts connections, and serves gRPC and plain HTTP on each.
 
+use conclave_http::{Connection, Io, Limits, RequestBody, serve_port};
 use conclave_system::users::check_connections_are_named;
 use futures_util::future::{BoxFuture, FutureExt as _, select_all};
-use http::Request;
-use hyper::body::Incoming;
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use hyper_util::server::conn::auto::Builder;
+use http::header::CONNECTION;
+use http::{HeaderValue, Request};
 use std::convert::Infallible;
 use std::future::pending;
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
-use tokio::sync::Semaphore;
 use tonic::body::Body;
+use tower::service_fn;
 
 use crate::authority::Lenient;
 use crate::caller::{Caller, CallerId};
-use crate::capped::Permit;
 use crate::cluster::Cluster;
 use crate::gateway::{Gateway, Identity, Options};
-use crate::listener::{Accepted, Connection, Listener, Opened};
+use crate::listener::{Accepted, Listener, Opened};
 use crate::log::is_news;
 use crate::probes;
 use crate::routes::{respond, respond_to_probe};
 use crate::tls::Tls;
 
-/// The most requests in flight on one connection. etcd's clients put all of theirs on one.
-const REQUESTS_MAX: u32 = 16_384;
-
-/// After this silence a client is pinged, and after as long again its connection and watches are dropped.
-const PING_INTERVAL: Duration = Duration::from_secs(120);
-
-/// The most connections at the port for probes, which anybody may reach, and the longest that each lasts.
-const PROBES_MAX: usize = 256;
-const PROBE_CONNECTION_TIME: Duration = Duration::from_secs(30);
-
 /// The places at which a gateway listens.
 pub struct Server {
     listeners: Vec<Listener>,
-    probes: Option<Listener>,
+    probes: Option<TcpListener>,
     url: String,
 }
 
@@ -101,7 +86,7 @@ impl Server {
     pub async fn bind_probes(&mut self, address: SocketAddr) -> io::Result<SocketAddr> {
         let listener = TcpListener::bind(address).await?;
         let address = listener.local_addr()?;
-        self.probes = Some(Listener::Tcp(listener, None));
+        self.probes = Some(listener);
         Ok(address)
     }
 
@@ -151,7 +136,7 @@ impl Server {
         let mut gateway = Gateway::new(cluster, identity, options);
         gateway.needs = listeners.iter().filter_map(Listener::need).collect();
         let gateway = Arc::new(gateway);
-        let probes = probes.iter().map(|it| serve_probes(&gateway, it).boxed());
+        let probes = probes.into_iter().map(|it| serve_probes(Arc::clone(&gateway), it).boxed());
         let serving = async {
             let clients = listeners.iter().map(|it| serve_clients(&gateway, it));
             let stopped = tokio::select! {
@@ -161,7 +146,7 @@ impl Server {
             drop(listeners);
             gateway.is_stopping.send_replace(true);
             let finished = async {
-                gateway.metrics.connections.released().await;
+                gateway.metrics.connections.closed().await;
                 // Requests that were waiting for locks remove their keys in separate tasks.
                 gateway.metrics.streams.released().await;
             };
@@ -192,101 +177,69 @@ fn serve_clients<'a>(
 async fn accept_clients(gateway: &Arc<Gateway>, listener: &Listener) -> Infallible {
     loop {
         let accepted = listener.accept().await;
-        if let Some(permit) = accepted.caller().and_then(|caller| count_connection(gateway, caller))
-        {
-            tokio::spawn(serve_client(Arc::clone(gateway), accepted, permit));
+        if let Some(counted) = accepted.caller().and_then(|it| count_connection(gateway, it)) {
+            tokio::spawn(serve_client(Arc::clone(gateway), accepted, counted));
         }
+        // A displaced connection has to close its socket before the next one comes.
+        tokio::task::yield_now().await;
     }
 }
 
-async fn serve_client(gateway: Arc<Gateway>, accepted: Accepted, permit: Permit) {
+async fn serve_client(gateway: Arc<Gateway>, accepted: Accepted, mut counted: Connection) {
     let opened = tokio::select! {
         opened = accepted.open() => opened,
+        () = counted.displaced() => None,
         () = gateway.stopping() => None,
     };
     let Some(Opened { connection, caller, admitted }) = opened else { return };
     let Some(admitted) = admitted else {
-        return serve_connection(gateway, connection, Arc::new(caller)).await;
+        return serve_connection(gateway, counted, connection, Arc::new(caller)).await;
     };
     // From now on the connection counts for its certificate, since many callers may share an address, and one may have many.
-    drop(permit);
-    if let Some(_permit) = count_connection(&gateway, caller.id()) {
+    drop(counted);
+    if let Some(counted) = count_connection(&gateway, caller.id()) {
         tokio::select! {
-            () = serve_connection(gateway, connection, Arc::new(caller)) => {}
+            () = serve_connection(gateway, counted, connection, Arc::new(caller)) => {}
             () = admitted.distrusted() => {}
         }
     }
 }
 
-fn count_connection(gateway: &Gateway, caller: CallerId) -> Option<Permit> {
-    let permit = gateway.metrics.connections.take(caller.clone()).ok();
-    if permit.is_none() && is_news("connections") {
+fn count_connection(gateway: &Gateway, caller: CallerId) -> Option<Connection> {
+    let counted = gateway.metrics.connections.admit(caller.clone());
+    if counted.is_none() && is_news("connections") {
         let open = gateway.metrics.connections.count();
         tracing::warn!(
             "a connection of {caller} was closed: {open} are open, and it has its share of the limit, which `ulimit -Hn` may lower"
         );
     }
-    permit
+    counted
 }
 
-async fn serve_probes(gateway: &Arc<Gateway>, listener: &Listener) -> Infallible {
-    let permits = Arc::new(Semaphore::new(PROBES_MAX));
-    loop {
-        let opened = listener.accept().await.open().await;
-        let (Some(Opened { connection, .. }), Ok(permit)) =
-            (opened, Arc::clone(&permits).try_acquire_owned())
-        else {
-            continue;
-        };
-        let gateway = Arc::clone(gateway);
-        tokio::spawn(async move {
-            let gateway = &*gateway;
-            let service = service_fn(|request: Request<Incoming>| async move {
-                Ok::<_, Infallible>(respond_to_probe(gateway, &request.into_parts().0).await)
-            });
-            let served = http1::Builder::new()
-                .keep_alive(false)
-                .serve_connection(TokioIo::new(connection), service);
-            let _ = tokio::time::timeout(PROBE_CONNECTION_TIME, served).await;
-            drop(permit);
-        });
-    }
+async fn serve_probes(gateway: Arc<Gateway>, listener: TcpListener) -> Infallible {
+    let (_, connections_max) = gateway.options.connections_max();
+    let service = service_fn(move |request: Request<RequestBody>| {
+        let (gateway, (head, _)) = (Arc::clone(&gateway), request.into_parts());
+        async move {
+            let mut response = respond_to_probe(&gateway, &head).await;
+            response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+            Ok(response)
+        }
+    });
+    serve_port(listener, connections_max, Limits::default(), service).await
 }
 
 async fn serve_connection(
     gateway: Arc<Gateway>,
-    connection: Box<dyn Connection>,
+    counted: Connection,
+    connection: Box<dyn Io>,
     caller: Arc<Caller>,
 ) {
     let stopping = gateway.stopping();
-    let service = service_fn(move |request: Request<Incoming>| {
-        // hyper and tokio move this future several times, and it has kilobytes.
-        Box::pin(respond(Arc::clone(&gateway), request.map(Body::new), Arc::clone(&caller)))
-            .map(Ok::<_, Infallible>)
+    let service = service_fn(move |request: Request<RequestBody>| {
+        // This future is moved several times, and has kilobytes.
+        Box::pin(respond(Arc::clone(&gateway), request.map(Body::new), Arc::clone(&caller))).map(Ok)
     });
-    let mut http = Builder::new(TokioExecutor::new());
-    http.http1().timer(TokioTimer::new());
-    http.http2()
-        .timer(TokioTimer::new())
-        .auto_date_header(false)
-        .max_concurrent_streams(REQUESTS_MAX)
-        // A client cancels all its requests at once when a deadline passes, which is not an attack.
-        .max_pending_accept_reset_streams(REQUESTS_MAX as usize)
-        .max_local_error_reset_streams(None)
-        // Larger than the window of a stream, so that one whose requests wait does not stall the others.
-        .initial_connection_window_size(4 << 20)
-        .keep_alive_interval(PING_INTERVAL)
-        .keep_alive_timeout(PING_INTERVAL);
-    let connection = TokioIo::new(Lenient::new(connection));
-    let mut serving = pin!(http.serve_connection(connection, service));
-    let served = tokio::select! {
-        served = &mut serving => served,
-        () = stopping => {
-            serving.as_mut().graceful_shutdown();
-            serving.await
-        }
-    };
-    if let Err(error) = served {
-        tracing::debug!(%error, "a connection failed");
-    }
+    let limits = Limits { serves_http2: true, ..Limits::default() };
+    counted.serve(Box::new(Lenient::new(connection)), limits, service, stopping).await;
 }

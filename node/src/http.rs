@@ -3,33 +3,34 @@
 
 mod exposition;
 pub(crate) mod leadership;
-mod listener;
 pub(crate) mod order;
 pub(crate) mod rejoin;
 pub(crate) mod snapshot;
 
 use crate::metrics::text_while_starting;
 use crate::runtime::Shared;
-use axum::extract::State;
+use axum::extract::{DefaultBodyLimit, State};
 use axum::http::header::{CONNECTION, CONTENT_TYPE};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::middleware::map_response;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
+use conclave_http::{Limits, serve_port};
 use exposition::Format;
-use listener::{Deadline, LimitedListener};
 use parking_lot::Mutex;
 use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Connections at once.
+/// Connections at once. They must leave descriptors to the storage.
 const CONNECTIONS_MAX: usize = 64;
 
-/// A connection carries one request, and is closed after this time. A transfer of the leadership takes half of this
-/// time at most; only a snapshot may take longer.
-const CONNECTION_TIME_MAX: Duration = Duration::from_secs(10);
+const LIMITS: Limits =
+    Limits { stall: Duration::from_secs(10), backlog: snapshot::STALL_MAX, serves_http2: false };
+
+/// The most bytes of an order, which has a few hundred. Anybody may send one.
+const BODY_BYTES_MAX: usize = 64 << 10;
 
 /// Why the node is not ready while there is no run.
 const STARTING: &str = "the node is starting";
@@ -66,11 +67,7 @@ pub fn serve(listener: TcpListener, current_run: CurrentRun) -> Result<(), std::
                     return;
                 }
             };
-            let listener = LimitedListener::new(listener, CONNECTIONS_MAX, CONNECTION_TIME_MAX);
-            let routes = router(current_run).into_make_service_with_connect_info::<Deadline>();
-            if let Err(error) = axum::serve(listener, routes).await {
-                tracing::error!(%error, "HTTP stopped");
-            }
+            match serve_port(listener, CONNECTIONS_MAX, LIMITS, router(current_run)).await {}
         });
     })?;
     Ok(())
@@ -86,6 +83,7 @@ fn router(current_run: CurrentRun) -> Router {
         .route(leadership::NAMED_PATH, post(leadership::transfer_to))
         .route(rejoin::PATH, post(rejoin::order))
         .route(snapshot::PATH, post(snapshot::save))
+        .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
         .layer(map_response(|mut response: Response| async {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
             response

@@ -23,6 +23,12 @@ impl Running {
         Self { process, output }
     }
 
+    /// The id of its process.
+    #[must_use]
+    pub fn id(&self) -> u32 {
+        self.process.id()
+    }
+
     /// All that it has printed so far.
     #[must_use]
     pub fn output(&self) -> String {

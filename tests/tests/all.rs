@@ -27,6 +27,7 @@ mod gateway;
 mod governance_commands;
 mod hand_overs;
 mod help;
+mod http_limits;
 mod invoices;
 mod keys;
 mod leases;

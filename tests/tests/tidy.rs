@@ -38,7 +38,7 @@ const ENGINE_NAMES_ALLOWED: [&str; 14] = [
 ];
 
 /// Crates that do IO, know the time or are another layer, by the crate that must not depend on them.
-const DEPENDENCIES_FORBIDDEN: [(&str, &[&str]); 7] = [
+const DEPENDENCIES_FORBIDDEN: [(&str, &[&str]); 8] = [
     ("application", &["conclave-crypto", "conclave-consensus", "tokio"]),
     (
         "crypto",
@@ -67,6 +67,7 @@ const DEPENDENCIES_FORBIDDEN: [(&str, &[&str]); 7] = [
         ],
     ),
     ("config", &["conclave-node", "conclave-client-lib", "tokio", "quinn", "rocksdb"]),
+    ("http", &["conclave-consensus", "conclave-etcd"]),
     ("etcd", &["conclave-node", "conclave-client-lib", "rocksdb"]),
     (
         "client",
@@ -84,7 +85,7 @@ const DEPENDENCIES_FORBIDDEN: [(&str, &[&str]); 7] = [
 ];
 
 /// Modules whose files import each other one way, and how code of the same crate names them beside `super`.
-const LAYERED: [(&str, &str); 16] = [
+const LAYERED: [(&str, &str); 17] = [
     ("client-lib/src", "crate::"),
     ("client-lib/src/driver", "crate::driver::"),
     ("client/records/src", "crate::"),
@@ -100,6 +101,7 @@ const LAYERED: [(&str, &str); 16] = [
     ("crypto/src", "crate::"),
     ("crypto/src/quic", "crate::quic::"),
     ("etcd/src", "crate::"),
+    ("http/src", "crate::"),
     ("node/src/runtime", "crate::runtime::"),
 ];
 
@@ -179,6 +181,7 @@ fn sources() -> Vec<Source> {
         "config",
         "archive",
         "verdict",
+        "http",
         "etcd",
         "node",
         "client-lib",
@@ -449,6 +452,7 @@ fn every_package_takes_part_in_the_workspaces_lints() {
         "config",
         "archive",
         "verdict",
+        "http",
         "etcd",
         "node",
         "client-lib",

@@ -62,12 +62,12 @@ fn last_line(status: &Status) -> Value {
 impl Objects {
     /// The next object, or whatever else is left at the end of the body.
     async fn next(&mut self, body: &mut Body) -> Result<Option<BytesMut>, Status> {
-        while !self.scan() {
-            if self.scanned > STREAMED_BYTES_MAX {
-                return Err(TOO_LARGE.into());
-            }
+        while !self.scan() && self.scanned <= STREAMED_BYTES_MAX {
             let Some(frame) = body.frame().await else { break };
             self.buffer.extend_from_slice(&frame?.into_data().unwrap_or_default());
+        }
+        if self.scanned > STREAMED_BYTES_MAX {
+            return Err(TOO_LARGE.into());
         }
         let text = self.buffer.split_to(std::mem::take(&mut self.scanned));
         Ok(Some(text).filter(|text| !text.trim_ascii().is_empty()))

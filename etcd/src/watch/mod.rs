@@ -9,6 +9,7 @@ mod tests;
 
 use conclave_consensus::clients::client::watch::{Update, WatchId, WatchOptions};
 use conclave_consensus::execution::kv::call::{self, Revision};
+use conclave_http::Permit;
 use futures_util::future::FutureExt as _;
 use futures_util::stream::{self, Fuse, StreamExt as _};
 use prost::Message as _;
@@ -19,7 +20,6 @@ use std::time::Duration;
 use tonic::Status;
 
 use crate::caller::CallerId;
-use crate::capped::Permit;
 use crate::cluster::{ClusterError, Pending, Watches};
 use crate::gateway::Gateway;
 use crate::grpc::Messages;
@@ -28,7 +28,7 @@ use crate::kv::responses::key_value;
 use crate::messages::watch::{
     Event, EventKind, Filter, Request, WatchCreateRequest, WatchRequest, WatchResponse,
 };
-use crate::status::{COMPACTED, NO_LEADER, STOPPED};
+use crate::status::{COMPACTED, NO_LEADER, STOPPED, TOO_MANY_REQUESTS};
 
 /// The id in a response that speaks for no single watch.
 const NO_WATCH: i64 = -1;
@@ -65,7 +65,7 @@ struct Watch {
     no_delete: bool,
     prev_kv: bool,
     fragment: bool,
-    _permit: Permit,
+    _permit: Permit<CallerId>,
 }
 
 impl Gateway {
@@ -152,7 +152,8 @@ impl Session {
         if range.is_empty() {
             return Err("mvcc: watcher range is empty".to_owned());
         }
-        let permit = self.gateway.metrics.watches.take(self.caller.clone()).map_err(text)?;
+        let permit = self.gateway.metrics.watches.take(self.caller.clone());
+        let permit = permit.ok_or_else(|| text(TOO_MANY_REQUESTS.into()))?;
         let client_id = match request.watch_id {
             0 => self.unused_client_id(),
             id if id == NO_WATCH || self.by_client_id.contains_key(&id) => {

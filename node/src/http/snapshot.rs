@@ -2,19 +2,19 @@
 //!
 //! The node writes no file for it. Other threads read the ledger, at the pace at which the operator takes the response.
 
-use super::listener::Deadline;
 use super::order::Order;
 use super::{CurrentRun, Refused};
 use crate::runtime::snapshot_source::SnapshotStream;
-use axum::Json;
 use axum::body::Body;
-use axum::extract::{ConnectInfo, State};
+use axum::extract::State;
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse as _, Response};
+use axum::{Extension, Json};
 use conclave_consensus::common::message::kind;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::storage::StorageError;
+use conclave_http::LongLived;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -50,13 +50,11 @@ pub(crate) struct Request {
 
 pub(super) async fn save(
     State(current_run): State<CurrentRun>,
-    ConnectInfo(deadline): ConnectInfo<Deadline>,
     Json(request): Json<Request>,
 ) -> Result<Response, Refused> {
     let shared = current_run.get()?;
     request.order.check(&shared)?;
     let wait = Duration::from_secs(request.wait_s.min(WAIT_MAX_S));
-    deadline.set_after(wait + STALL_MAX);
     let end = Instant::now() + wait;
     // A replica that has just started knows only its own blocks, and may offer the state of its pruning snapshot.
     let was_ready = wait_until(end, || shared.not_ready().is_none()).await;
@@ -71,13 +69,12 @@ pub(super) async fn save(
         Err(error) => return Err((StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n"))),
     };
     tracing::info!("the operator saves a snapshot");
-    let chunks = futures_util::stream::unfold((stream, deadline), |(stream, deadline)| async {
-        deadline.set_after(STALL_MAX);
-        Some((next_chunk(Arc::clone(&stream)).await?, (stream, deadline)))
+    let chunks = futures_util::stream::unfold(stream, |stream| async {
+        Some((next_chunk(Arc::clone(&stream)).await?, stream))
     });
     let headers = [(DECIDED_HEADER, decided.to_string()), (READY_HEADER, is_ready.to_string())];
     let bytes = [(CONTENT_TYPE, "application/octet-stream")];
-    Ok((bytes, headers, Body::from_stream(chunks)).into_response())
+    Ok((bytes, headers, Extension(LongLived), Body::from_stream(chunks)).into_response())
 }
 
 /// Returns whether the condition came to hold before `end`.

@@ -5,7 +5,7 @@
 //! page could otherwise read this one through a name that resolves to the address. A write must come from the page
 //! itself, as its `Origin` header shows.
 
-use axum::body::Body;
+use axum::body::{Body, HttpBody as _};
 use axum::extract::{Path, Request, State};
 use axum::http::header::{
     CACHE_CONTROL, CONTENT_SECURITY_POLICY, HOST, ORIGIN, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS,
@@ -19,6 +19,8 @@ use axum::{Json, Router};
 use conclave_client_lib::client::Client;
 use conclave_config::ExitCode;
 use conclave_consensus::common::types::ReplicaId;
+use conclave_http::{Limits, fitting_connections, offload, serve_port};
+use conclave_system::process::open_files_max;
 use futures_util::stream::Stream;
 use serde_json::Value;
 use std::convert::Infallible;
@@ -39,6 +41,9 @@ use crate::cli::output::Failure;
 /// The page loads nothing but its own files, and talks to nobody but this server.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; \
      img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
+
+/// The most open connections. A browser opens six.
+const CONNECTIONS_MAX: usize = 256;
 
 /// A page that opens only under the address with its token.
 pub struct Page {
@@ -125,10 +130,9 @@ impl Page {
             .nest(&format!("/{token}"), routes())
             .layer(middleware::from_fn(guard))
             .with_state(site.clone());
+        let connections_max = fitting_connections(CONNECTIONS_MAX, open_files_max());
         tokio::select! {
-            ended = async { axum::serve(self.listener, router).await } => {
-                ended.map_err(|error| Failure::new(ExitCode::Io, format!("the page stopped: {error}")))
-            }
+            never = serve_port(self.listener, connections_max, Limits::default(), router) => match never {},
             () = site.feed.run(&site.client) => Ok(()),
         }
     }
@@ -173,7 +177,9 @@ async fn guard(request: Request<Body>, next: Next) -> Response {
         let advice = "use the address that `conclave view` printed; behind SSH forwarding, use localhost and the forwarded port\n";
         return (StatusCode::FORBIDDEN, advice).into_response();
     }
-    let mut response = next.run(request).await;
+    // A body that does not state its length may be large.
+    let bytes = request.body().size_hint().upper().and_then(|it| usize::try_from(it).ok());
+    let mut response = offload(bytes.unwrap_or(usize::MAX), next.run(request)).await;
     let headers = response.headers_mut();
     headers.insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY));
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));

@@ -12,6 +12,7 @@ use conclave_client_lib::text::shown;
 use conclave_client_lib::{ClientError, GovernError};
 use conclave_consensus::execution::applications::{Failure, Kind};
 use conclave_etcd::{OwnResponse, Route, WriteOutcome, position_text};
+use conclave_http::offload;
 use serde::Serialize;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
@@ -127,9 +128,10 @@ impl Api {
             body_bytes_max: self.client.transaction_bytes_max(),
             writes: (is_call && !is_dry_run).then(|| name.to_owned()),
             handler: Box::new(move |body| {
-                Box::pin(async move {
-                    self.invoke(&invocation, body).await.unwrap_or_else(Problem::into)
-                })
+                let api = self.clone();
+                Box::pin(offload(body.len(), async move {
+                    api.invoke(&invocation, body).await.unwrap_or_else(Problem::into)
+                }))
             }),
         })
     }

@@ -142,7 +142,9 @@ impl Api {
                 let discloses = query.flag("disclose")?;
                 Route {
                     body_bytes_max: OPENED_BYTES_MAX,
-                    ..reading("open", move |body| self.open(body, discloses))
+                    ..reading("open", move |body| {
+                        sealed::open(self.client.clone(), body, discloses)
+                    })
                 }
             }
             ["keys"] if query.has("at") => {

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use conclave_client_lib::client::Client;
 use conclave_client_lib::secret_fields::Demand;
+use conclave_http::offload;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::parameters::Parameters;
@@ -42,15 +43,18 @@ impl Api {
         Ok(SecretFields { wrap, about, under, sealed_for: SealedFor { readers }, public_input }
             .apply(client))
     }
+}
 
-    pub(super) async fn open(&self, body: Bytes, discloses: bool) -> Result<String, Problem> {
-        let (client, json) = (&self.client, &json_in(&body)?);
+pub(super) async fn open(client: Client, body: Bytes, discloses: bool) -> Result<String, Problem> {
+    offload(body.len(), async move {
+        let json = &json_in(&body)?;
         Ok(if discloses {
             client.disclose_json(json).await?
         } else {
             client.open_json(json).await?
         })
-    }
+    })
+    .await
 }
 
 pub(super) async fn wrap(
@@ -59,7 +63,10 @@ pub(super) async fn wrap(
     about: String,
     body: Bytes,
 ) -> Result<String, Problem> {
-    Ok(wrap_as_json(&client, &prefix, &about, &json_in(&body)?).await?)
+    offload(body.len(), async move {
+        Ok(wrap_as_json(&client, &prefix, &about, &json_in(&body)?).await?)
+    })
+    .await
 }
 
 fn remedy(field: &str) -> String {

@@ -2,71 +2,70 @@
 
 use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::collections::hash_map::Entry;
+use std::hash::Hash;
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tonic::Status;
-
-use crate::caller::CallerId;
-use crate::status::TOO_MANY_REQUESTS;
 
 /// A caller may hold up to so many times as many permits as are free. So it takes at most seven eighths of what the others leave.
 const HELD_PER_FREE_MAX: usize = 7;
 
-type Held = Arc<Mutex<HashMap<CallerId, usize>>>;
+type Held<C> = Arc<Mutex<HashMap<C, usize>>>;
 
-/// Counts the permits that have not been dropped.
-pub(crate) struct Capped {
+/// Counts the permits that have not been dropped. A caller `C` gets at most seven eighths of what the others leave.
+pub struct Capped<C> {
     permits: Arc<Semaphore>,
     max: usize,
-    held: Held,
+    held: Held<C>,
 }
 
 /// One open connection, stream or watch.
-pub(crate) struct Permit {
+pub struct Permit<C: Hash + Eq> {
     _counted: OwnedSemaphorePermit,
-    caller: CallerId,
-    held: Held,
+    caller: C,
+    held: Held<C>,
 }
 
-impl Capped {
-    pub(crate) fn new(max: usize) -> Self {
+impl<C: Clone + Hash + Eq> Capped<C> {
+    /// A cap of so many permits.
+    #[must_use]
+    pub fn new(max: usize) -> Self {
         Self { permits: Arc::new(Semaphore::new(max)), max, held: Held::default() }
     }
 
     /// Waits until no permit is held.
-    pub(crate) async fn released(&self) {
+    pub async fn released(&self) {
         // The semaphore is never closed.
         let _ = self.permits.acquire_many(self.max as u32).await;
     }
 
-    pub(crate) fn count(&self) -> usize {
+    /// The number of permits that are held.
+    pub fn count(&self) -> usize {
         self.max - self.permits.available_permits()
     }
 
-    pub(crate) fn is_reached(&self) -> bool {
+    /// Whether no permit is left.
+    pub fn is_reached(&self) -> bool {
         self.count() == self.max
     }
 
     /// Counts one more, unless the cap or the caller's share of it is reached.
-    pub(crate) fn take(&self, caller: CallerId) -> Result<Permit, Status> {
+    pub fn take(&self, caller: C) -> Option<Permit<C>> {
         let mut held = self.held.lock();
         let share = HELD_PER_FREE_MAX * self.permits.available_permits();
         let has_share = held.get(&caller).is_some_and(|own| *own >= share);
-        let counted = Arc::clone(&self.permits).try_acquire_owned().ok().filter(|_| !has_share);
-        let counted = counted.ok_or(TOO_MANY_REQUESTS)?;
+        let counted = Arc::clone(&self.permits).try_acquire_owned().ok().filter(|_| !has_share)?;
         *held.entry(caller.clone()).or_default() += 1;
-        Ok(Permit { _counted: counted, caller, held: Arc::clone(&self.held) })
+        Some(Permit { _counted: counted, caller, held: Arc::clone(&self.held) })
     }
 }
 
-impl Drop for Permit {
+impl<C: Hash + Eq> Drop for Permit<C> {
     fn drop(&mut self) {
-        if let Entry::Occupied(mut own) = self.held.lock().entry(self.caller.clone()) {
-            *own.get_mut() -= 1;
-            if *own.get() == 0 {
-                own.remove();
-            }
+        let mut held = self.held.lock();
+        let Some(own) = held.get_mut(&self.caller) else { return };
+        *own -= 1;
+        if *own == 0 {
+            held.remove(&self.caller);
         }
     }
 }
@@ -78,8 +77,7 @@ mod tests {
     #[test]
     fn each_greedy_caller_leaves_an_eighth_to_the_next() {
         let capped = Capped::new(512);
-        let take_all =
-            |uid| Vec::from_iter(std::iter::from_fn(|| capped.take(CallerId::User(uid)).ok()));
+        let take_all = |uid| Vec::from_iter(std::iter::from_fn(|| capped.take(uid)));
         let taken = [1, 2, 3, 4].map(take_all);
         assert_eq!(taken.each_ref().map(Vec::len), [448, 56, 7, 1]);
         assert!(capped.is_reached());
