@@ -3,10 +3,10 @@
 //! A ledger's time never goes back, so one jump would spoil a real cluster for good. Only a genesis with a reserved name, whose
 //! replicas are all on one machine, allows it. The cluster id covers both, so no cluster can become such a one later.
 
+use crate::bounded;
 use crate::error::ConfigError;
 use crate::files::replace_file;
 use conclave_consensus::common::membership::{Genesis, Member};
-use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
 
@@ -15,6 +15,8 @@ pub const CLUSTER_NAME: &str = "throwaway-of-application-dev";
 
 /// The file beside the replicas' homes that says by how many milliseconds their clocks are ahead.
 pub const FILE_NAME: &str = "clock-offset";
+
+const FILE_BYTES_MAX: u64 = 4 << 10;
 
 /// Whether the replicas of this cluster follow that file.
 #[must_use]
@@ -27,7 +29,7 @@ pub fn may_jump(genesis: &Genesis) -> bool {
 /// The offset in this file; `None` if it cannot be read.
 #[must_use]
 pub fn read(file: &Path) -> Option<u64> {
-    fs::read_to_string(file).ok()?.trim().parse().ok()
+    str::from_utf8(&bounded::read_file(file, FILE_BYTES_MAX).ok()?).ok()?.trim().parse().ok()
 }
 
 /// Sets the offset for all replicas at once.

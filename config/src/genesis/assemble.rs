@@ -3,6 +3,7 @@
 //! The result depends on the files, the name, the protocol and the limits, and not on the order of the files. So every
 //! founder assembles the same bytes, and they only have to compare a [`fingerprint`].
 
+use crate::bounded;
 use crate::error::ConfigError;
 use crate::files::write_file;
 use crate::genesis::{founders::Founders, text::render};
@@ -100,13 +101,13 @@ pub fn found_with(
 /// When another file is there, or the file cannot be written.
 pub fn save(path: &Path, genesis: &Genesis) -> Result<(), ConfigError> {
     let text = render(genesis);
-    match std::fs::read(path) {
+    match bounded::read_file(path, text.len() as u64) {
         Ok(present) if present == text.as_bytes() => Ok(()),
-        Ok(_) => Err(ConfigError::Exists {
+        Err(error) if !bounded::is_too_large(&error) => write_file(path, &text),
+        Ok(_) | Err(_) => Err(ConfigError::Exists {
             path: path.to_path_buf(),
             what: "is already there with other content",
             advice: "choose another --out, or remove it if no cluster runs on it",
         }),
-        Err(_) => write_file(path, &text),
     }
 }

@@ -104,7 +104,9 @@ impl MembersFile {
         }
         let text = document::read(&path)?;
         let content = format!("{}\n", digest("members-file", &[text.as_bytes()]));
-        if std::fs::read(&note).is_ok_and(|it| it == content.as_bytes()) {
+        if crate::bounded::read_file(&note, content.len() as u64)
+            .is_ok_and(|it| it == content.as_bytes())
+        {
             return Self::parse(&path, &text, genesis, EpochChain::extend_unchecked).map(Some);
         }
         let verified = Self::parse(&path, &text, genesis, EpochChain::extend)?;

@@ -2,12 +2,13 @@
 //!
 //! The samples show which fields are secret, and the file saves the next process a read. It has no secrets itself.
 
+use crate::bounded;
 use crate::error::ConfigError;
 use crate::files::replace_file;
+use crate::parse::document::FILE_BYTES_MAX;
 use conclave_crypto::Digest;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The content of the file.
@@ -34,7 +35,7 @@ impl SamplesFile {
     /// Reads the file of an application with a valid name; `None` if it is missing, damaged or another cluster's.
     #[must_use]
     pub fn load(directory: &Path, cluster: Digest, application: &str) -> Option<Self> {
-        let bytes = fs::read(path(directory, application)).ok()?;
+        let bytes = bounded::read_file(path(directory, application), FILE_BYTES_MAX).ok()?;
         serde_json::from_slice(&bytes).ok().filter(|file: &Self| file.cluster == cluster)
     }
 

@@ -6,6 +6,7 @@
 //! Release 0.6 drops the fields that it does not know. Each of them only spares a read, a recipient file or a `sealed accept`.
 
 use super::recipient_file;
+use crate::bounded;
 use crate::error::ConfigError;
 use crate::files::replace_file;
 use conclave_consensus::common::membership::ClientEntry;
@@ -18,6 +19,9 @@ use std::{fs, io};
 
 /// The name of the file in a client's home.
 pub const FILE_NAME: &str = "seals.json";
+
+/// A home that knows the most seals of a cluster, and has removed thirty organizations from each, has about 20 MiB.
+const FILE_BYTES_MAX: u64 = 64 << 20;
 
 /// The content of the file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,7 +59,7 @@ impl SealsFile {
     /// When the file cannot be read, or is damaged.
     pub fn load(directory: &Path, cluster: Digest) -> Result<Self, ConfigError> {
         let (path, empty) = (directory.join(FILE_NAME), Self { cluster, ..Self::default() });
-        let bytes = match fs::read(&path) {
+        let bytes = match bounded::read_file(&path, FILE_BYTES_MAX) {
             Ok(bytes) => bytes,
             Err(error)
                 if matches!(

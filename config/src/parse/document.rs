@@ -4,33 +4,37 @@
 //! replica, a limit that contradicts another) are found after that. So a file is walked as spanned values: a [`Section`]
 //! refuses unknown keys when it is opened, and every getter knows the line of its value.
 
+use crate::bounded;
 use crate::error::ConfigError;
 use crate::parse::nearest::nearest;
 use crate::program::terminal::in_quotes;
 use crate::text::{self, NotText};
-use std::fs::File;
-use std::io::{ErrorKind, Read as _};
+use std::fmt;
+use std::io::ErrorKind;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
+use toml_parser::lexer::TokenKind;
 
 /// A genesis of a thousand replicas and ten thousand clients has about 3 MiB; more is no configuration. Bytes.
 pub const FILE_BYTES_MAX: u64 = 16 << 20;
 
+/// The most keys, values and punctuation marks, each of which may take 600 bytes once it is parsed. That genesis has 200,000.
+const TOKENS_MAX: usize = 400_000;
+
+/// The most lines. The parser keeps even the blank ones and the comments. That genesis has 70,000.
+const LINES_MAX: usize = 500_000;
+
 /// Reads a configuration file.
 pub(crate) fn read(path: &Path) -> Result<String, ConfigError> {
-    let failed = |source| ConfigError::Read { path: path.to_path_buf(), source };
-    let invalid =
-        |message: String| ConfigError::Invalid { path: path.to_path_buf(), line: None, message };
-    let mut bytes = Vec::new();
-    let file = File::open(path).map_err(failed)?;
-    file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(failed)?;
-    if bytes.len() as u64 > FILE_BYTES_MAX {
-        return Err(invalid(format!(
-            "larger than {FILE_BYTES_MAX} bytes; this is not a configuration file"
-        )));
-    }
+    let bytes = bounded::read_file(path, FILE_BYTES_MAX).map_err(|source| {
+        if bounded::is_too_large(&source) {
+            Source::new(path, "").error(None, format!("{source}; this is not a configuration file"))
+        } else {
+            ConfigError::Read { path: path.to_path_buf(), source }
+        }
+    })?;
     text::decode(&bytes).map_err(|NotText { line, reason }| ConfigError::Invalid {
         path: path.to_path_buf(),
         line: Some(line as usize),
@@ -75,9 +79,10 @@ impl<'a> Source<'a> {
 
     /// The file as a table.
     pub(crate) fn parse(self) -> Result<Spanned<DeTable<'a>>, ConfigError> {
+        self.check_size()?;
         DeTable::parse(self.text).map_err(|error| {
             let line = error.span().map(|span| self.line(span.start));
-            let text = line.and_then(|line| self.text.lines().nth(line - 1));
+            let text = line.and_then(|line| self.text.lines().nth(line.number() - 1));
             let advice = text.and_then(not_typed).unwrap_or("expected TOML");
             self.error(line, format!("{}; {advice}", error.message()))
         })
@@ -88,13 +93,54 @@ impl<'a> Source<'a> {
         self.path.parent().unwrap_or(Path::new("")).to_path_buf()
     }
 
-    pub(crate) fn error(self, line: Option<usize>, message: impl Into<String>) -> ConfigError {
+    pub(crate) fn error(self, line: Option<Line<'_>>, message: impl Into<String>) -> ConfigError {
+        let line = line.map(Line::number);
         ConfigError::Invalid { path: self.path.to_path_buf(), line, message: message.into() }
     }
 
-    fn line(self, offset: usize) -> usize {
-        let before = &self.text.as_bytes()[..offset.min(self.text.len())];
-        1 + before.iter().filter(|byte| **byte == b'\n').count()
+    fn line(self, offset: usize) -> Line<'a> {
+        Line { before: &self.text.as_bytes()[..offset.min(self.text.len())] }
+    }
+
+    /// Refuses a text whose tree would be far larger than that of any configuration.
+    fn check_size(self) -> Result<(), ConfigError> {
+        let (mut lines, mut tokens) = (0, 0);
+        for token in toml_parser::Source::new(self.text).lex() {
+            let kind = token.kind();
+            if kind == TokenKind::Newline {
+                lines += 1;
+            } else if !matches!(kind, TokenKind::Whitespace | TokenKind::Comment | TokenKind::Eof) {
+                tokens += 1;
+            }
+            let excess = if lines > LINES_MAX {
+                format!("{LINES_MAX} lines")
+            } else if tokens > TOKENS_MAX {
+                format!("{TOKENS_MAX} keys, values and punctuation marks")
+            } else {
+                continue;
+            };
+            let message = format!("it has more than {excess}; this is not a configuration file");
+            return Err(self.error(None, message));
+        }
+        Ok(())
+    }
+}
+
+/// A line of a file. Its number takes a pass over the text, so it is counted only for an error.
+#[derive(Clone, Copy)]
+pub(crate) struct Line<'a> {
+    before: &'a [u8],
+}
+
+impl Line<'_> {
+    fn number(self) -> usize {
+        1 + self.before.iter().filter(|byte| **byte == b'\n').count()
+    }
+}
+
+impl fmt::Display for Line<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.number().fmt(f)
     }
 }
 
@@ -121,7 +167,7 @@ pub(crate) struct Section<'a> {
     name: &'static str,
     table: &'a DeTable<'a>,
     /// The line of its header; none for the file as a whole.
-    line: Option<usize>,
+    line: Option<Line<'a>>,
 }
 
 impl<'a> Section<'a> {
@@ -233,7 +279,7 @@ impl<'a> Section<'a> {
         key: &str,
         name: &'static str,
         expected: &str,
-    ) -> Result<Vec<(&'a str, &'a str, usize)>, ConfigError> {
+    ) -> Result<Vec<(&'a str, &'a str, Line<'a>)>, ConfigError> {
         let Some(value) = self.table.get(key) else { return Ok(Vec::new()) };
         let DeValue::Table(table) = value.get_ref() else {
             return Err(self.unexpected(key, value, &format!("a table, under {name}")));
@@ -248,7 +294,7 @@ impl<'a> Section<'a> {
     }
 
     /// The error for a mistake in this line.
-    pub(crate) fn error_in(&self, line: usize, message: impl Into<String>) -> ConfigError {
+    pub(crate) fn error_in(&self, line: Line<'_>, message: impl Into<String>) -> ConfigError {
         self.source.error(Some(line), message)
     }
 
@@ -355,7 +401,7 @@ impl<'a> Section<'a> {
     }
 
     /// The line of a key's value, else that of the table.
-    pub(crate) fn line_of(&self, key: &str) -> Option<usize> {
+    pub(crate) fn line_of(&self, key: &str) -> Option<Line<'a>> {
         self.table.get(key).map(|value| self.source.line(value.span().start)).or(self.line)
     }
 
