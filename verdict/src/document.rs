@@ -6,15 +6,18 @@ use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::execution::applications::{Answer, Request};
 use conclave_consensus::execution::kv::{self, HasEntries as _, KeyChange, call, changes};
 use data_encoding::{BASE64, HEXLOWER};
-use serde_json::value::{RawValue, to_raw_value};
+use serde_json::value::RawValue;
 use sha2::{Digest as _, Sha256};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::verdict::Verdict;
 use crate::verified::Verified;
 
 /// The most mentions that are reported.
 const MENTIONS_MAX: usize = 5;
+
+/// The levels of JSON that are checked for repeated names. The search itself does not go as deep.
+const LEVELS_MAX: usize = 16;
 
 /// The reason why a file without a [`Mention`] does not confirm a document.
 pub const NO_MENTION: &str = "The file proves no value, write or successful call that clearly names its SHA-256. A sealed value counts only once it is disclosed.";
@@ -108,7 +111,7 @@ impl Search {
         {
             self.note(&[Words::Own("Its SHA-256 is ")], holder);
         } else if let Ok(json) = serde_json::from_slice(value)
-            && has_one_reading(json)
+            && has_one_reading(json, LEVELS_MAX)
         {
             json_fields::visit(json, Lists::Split, &mut |path, field| {
                 if !serde_json::from_str::<String>(field.get()).is_ok_and(|it| self.is_named(&it)) {
@@ -154,16 +157,17 @@ impl Search {
 }
 
 /// Whether no object repeats a name. Parsers disagree on which of the two fields counts.
-fn has_one_reading(json: &RawValue) -> bool {
-    let count = |json: &RawValue| {
-        let mut fields = 0;
-        json_fields::visit(json, Lists::Split, &mut |_, _| fields += 1);
-        fields
-    };
-    json.get()
-        .parse::<serde_json::Value>()
-        .and_then(|it| to_raw_value(&it))
-        .is_ok_and(|parsed| count(&parsed) == count(json))
+fn has_one_reading(json: &RawValue, levels: usize) -> bool {
+    let Some(levels) = levels.checked_sub(1) else { return true };
+    match json.get().as_bytes().first() {
+        Some(b'{') => json_fields::of_object(json).is_ok_and(|fields| {
+            let mut names = BTreeSet::new();
+            fields.iter().all(|(name, field)| names.insert(name) && has_one_reading(field, levels))
+        }),
+        Some(b'[') => serde_json::from_str::<Vec<&RawValue>>(json.get())
+            .is_ok_and(|items| items.iter().all(|item| has_one_reading(item, levels))),
+        _ => true,
+    }
 }
 
 #[cfg(test)]
@@ -178,6 +182,7 @@ mod tests {
             ("#\n", true),
             (r#"{"a":[{"b":"sha256:#"}]}"#, true),
             (r##"{"a":"#","a":"other"}"##, false),
+            (r##"{"a":"#","b":[{"c":{},"c":{}}]}"##, false),
             ("not #", false),
             (r##"{"#":"#0"}"##, false),
         ] {

@@ -12,6 +12,7 @@
 //! | [`events`]    | the events of an application, as one stream without gaps                   |
 //! | [`json_fields`] | the fields of a caller's JSON, as they were written                      |
 //! | [`json_outline`] | walks such JSON to any depth in linear time                             |
+//! | [`json_comparison`] | whether JSON from outside is the value that it has to be         |
 //! | [`call_json`] | calls and their results as JSON                                            |
 
 pub mod account;
@@ -19,6 +20,7 @@ pub mod call_json;
 pub mod client;
 pub mod events;
 pub mod frames;
+pub mod json_comparison;
 pub mod json_fields;
 pub mod json_outline;
 pub mod lock;

@@ -19,6 +19,7 @@
 
 use super::number::Number;
 use super::{RECEIPT_BYTES_MAX, Receipt, ReceiptError, reading};
+use crate::clients::json_comparison;
 use crate::common::bundle::BundlePath;
 use crate::common::epoch_chain::EpochLink;
 use crate::common::message::{BlockHeader, Request, RequestBody, SignedRequest};
@@ -29,7 +30,6 @@ use conclave_crypto::merkle::MerklePath;
 use conclave_crypto::signature::Signature;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;
 
@@ -42,7 +42,7 @@ const SECOND_FORMAT: &str = "conclave receipt, version 2";
 /// As version 2 or 3, but the numbers of the request are strings. JavaScript and jq would round those of a salted request.
 pub(super) const FOURTH_FORMAT: &str = "conclave receipt, version 4";
 
-/// A receipt has fewer values and lists than this. Each takes memory when it is compared, even in an unknown field.
+/// A receipt has fewer values and lists than this. Each takes more memory than its text.
 const VALUES_MAX: usize = RECEIPT_BYTES_MAX / 32;
 
 /// The fields that tell the kinds of files apart.
@@ -266,21 +266,10 @@ fn is_response(json: &str) -> bool {
 /// Checks that the text has the fields and values of `written`, and no others.
 pub(super) fn check_canonical(json: &str, written: &impl Serialize) -> Result<(), ReceiptError> {
     let written = serde_json::to_value(written).expect("strings, numbers and lists");
-    let given: Value = parse(json)?;
-    if written == given {
-        return Ok(());
-    }
-    Err(ReceiptError::NotCanonical { line: first_difference(json, &given, &written) })
-}
-
-/// The line of the first field that differs.
-fn first_difference(json: &str, given: &Value, written: &Value) -> usize {
-    let fields = given.as_object().into_iter().flatten();
-    let places = fields
-        .filter(|(name, value)| written.get(name) != Some(value))
-        .filter_map(|(name, _)| json.find(&format!("\"{name}\"")));
-    let before = places.min().map_or("", |place| &json[..place]);
-    1 + before.matches('\n').count()
+    json_comparison::compare(json, &written).map_err(|field| {
+        let before = json.find(&format!("\"{field}\"")).map_or("", |place| &json[..place]);
+        ReceiptError::NotCanonical { line: 1 + before.matches('\n').count() }
+    })
 }
 
 /// Bytes as lower-case hexadecimal text.
