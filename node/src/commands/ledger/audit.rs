@@ -6,37 +6,34 @@
 //! The export of a pruned ledger is audited from a snapshot ([`Start`]). Its blocks up to that snapshot are checked in
 //! the same way, but not executed.
 
-use super::block::{Block, EXPORT_VERSION};
+use super::block::Block;
 use super::decisions::Decisions;
+use super::export_line::ExportLine;
 use super::start::Start;
 use super::{Home, Output, print, scratch};
 use crate::commands::CommandError;
 use crate::commands::open_input;
 use crate::machine::Machine;
 use crate::storage::{RocksStorage, SharedResources};
+use conclave_config::bounded::{Lines, is_too_large};
 use conclave_config::text::Utf8Text;
-use conclave_config::{CommitCertificateText, ExitCode, Protocol, genesis};
-use conclave_consensus::common::bundle::BundlePath;
+use conclave_config::{ExitCode, Protocol, genesis};
 use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::common::message::{
-    Batch, BlockHeader, Change, CheckpointCertificate, Configure, Rejoin, SignedRequest,
-};
-use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, Timestamp};
-use conclave_consensus::common::version::Switch;
+use conclave_consensus::common::message::BlockHeader;
+use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::executor::Replay;
-use conclave_consensus::execution::ledger::{BlockResult, Chain, StoredBlock};
+use conclave_consensus::execution::ledger::{Chain, StoredBlock};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::KeyCache;
-use conclave_crypto::signature::{Signature, Signed};
-use data_encoding::BASE64;
-use serde::Deserialize;
-use serde_json::{Value, json};
-use std::io::{BufRead, BufReader, Read as _, Write};
+use serde_json::json;
+use std::io::{BufReader, Write};
 use std::path::Path;
-use std::sync::Arc;
 
 /// The longest line, bytes: the largest block, each byte written in up to eight.
 const LINE_BYTES_MAX: u64 = 1 << 30;
+
+/// A parser's error may quote a text of any length.
+const REASON_CHARACTERS_MAX: usize = 1000;
 
 /// Checks an export and prints what it proves.
 pub(super) fn run(
@@ -51,7 +48,7 @@ pub(super) fn run(
     let file = open_input(export)
         .and_then(|it| Utf8Text::new(it, None))
         .map_err(|error| unreadable(export, &error))?;
-    let mut lines = BufReader::new(file);
+    let mut lines = Lines::new(BufReader::new(file), LINE_BYTES_MAX);
     let protocol = Protocol::of(&genesis);
     let cluster = genesis.cluster();
     let commits =
@@ -65,6 +62,7 @@ pub(super) fn run(
     let decisions = Decisions::after_those_of(replay.registry());
     let mut audit = Audit {
         genesis: &genesis,
+        cluster,
         protocol,
         chain: Chain::new(&genesis, &commits),
         replay,
@@ -76,16 +74,14 @@ pub(super) fn run(
     };
     let mut bad = None;
     while bad.is_none() {
-        let mut line = Vec::new();
-        let read = (&mut lines).take(LINE_BYTES_MAX).read_until(b'\n', &mut line);
-        if read.map_err(|error| unreadable(export, &error))? == 0 {
-            break;
-        }
-        // Files that were joined have a byte-order mark at the start of each part.
-        let line = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&line);
-        if !line.trim_ascii().is_empty() {
-            bad = audit.line(line)?;
-        }
+        bad = match lines.next_line() {
+            Ok(None) => break,
+            Ok(Some(line)) => audit.line(&line)?,
+            Err(error) if is_too_large(&error) => {
+                Some(format!("line {} is not a block: {error}", lines.number()))
+            }
+            Err(error) => return Err(unreadable(export, &error)),
+        };
     }
     if audit.height == Sequence(0) && bad.is_none() {
         let message = format!("{} holds no block", export.display());
@@ -143,6 +139,7 @@ fn unreadable(export: &Path, error: &std::io::Error) -> CommandError {
 
 struct Audit<'a> {
     genesis: &'a Genesis,
+    cluster: Digest,
     protocol: Protocol,
     chain: Chain<'a>,
     replay: Replay<RocksStorage, Machine>,
@@ -158,20 +155,18 @@ struct Audit<'a> {
 impl Audit<'_> {
     /// Checks the next line. Returns what is wrong with it, if anything is.
     fn line(&mut self, line: &[u8]) -> Result<Option<String>, CommandError> {
-        let read = serde_json::from_slice::<Value>(line).map_err(|error| error.to_string());
-        let checked = read.and_then(|line| {
-            let (block, certificate) = self.block(&line)?;
+        let checked = ExportLine::parse(line).and_then(|line| {
+            self.expect(line.height)?;
+            let (block, certificate) = line.block()?;
+            self.verify_requests(&block)?;
             self.begin(&block.header)?;
             self.chain.block(&block, certificate.as_ref())?;
-            let written = Block::new(block.clone(), certificate.clone(), self.protocol).json();
-            match differing_field(&line, &written) {
-                Some(field) => Err(format!("{field:?} is not what the block's bytes say")),
-                None => Ok((block, certificate)),
-            }
+            line.compare(&Block::new(block.clone(), certificate.clone(), self.protocol))?;
+            Ok((block, certificate))
         });
         let (block, certificate) = match checked {
             Ok(block) => block,
-            Err(reason) => return Ok(Some(reason)),
+            Err(reason) => return Ok(Some(reason.chars().take(REASON_CHARACTERS_MAX).collect())),
         };
         match self.start.as_ref().map_or(Ok(false), |start| start.covers(&block.header)) {
             Ok(false) => {}
@@ -220,112 +215,13 @@ impl Audit<'_> {
         }
     }
 
-    /// Makes the block from a line's bytes, and checks its clients' signatures.
-    fn block(&self, line: &Value) -> Result<(StoredBlock, Option<CheckpointCertificate>), String> {
-        let version = line.get("export_version").and_then(Value::as_u64);
-        if version != Some(EXPORT_VERSION) {
-            return Err(format!(
-                "the line is of export version {}, and this program audits version {EXPORT_VERSION}; export the ledger again",
-                version.unwrap_or(1)
-            ));
+    /// Checks the clients' signatures, where a replica could have forged a request.
+    fn verify_requests(&self, block: &StoredBlock) -> Result<(), String> {
+        if !self.genesis.faults().replicas_may_lie() {
+            return Ok(());
         }
-        self.expect(line.get("height").and_then(Value::as_u64))?;
-        let line = Line::deserialize(line).map_err(|error| error.to_string())?;
-        let cluster = self.genesis.cluster();
-        let mut requests = Vec::with_capacity(line.requests.len());
-        let mut results = Vec::with_capacity(line.requests.len());
-        for request in &line.requests {
-            let bytes = decode(&request.signed_base64)?;
-            let signed =
-                SignedRequest::from_parts_in(request.bundle.as_ref(), bytes, request.signature)
-                    .map_err(|error| error.to_string())?;
-            if self.genesis.faults().replicas_may_lie() {
-                signed.verify(&self.keys, &cluster).map_err(|error| error.to_string())?;
-            }
-            let outcome = decode(&request.result_base64)?;
-            results.push(BlockResult { request: signed.digest(), outcome });
-            requests.push(Arc::new(signed));
-        }
-        let change = line.change.clone().map(ChangeText::change);
-        let batch = Batch::new(line.batch_timestamp_ms, line.checkpoint, change, requests);
-        let header = line.header();
-        let certificate = line.commit_certificate.encode();
-        let block = StoredBlock { header, results, batch: Arc::new(batch), certificate };
-        Ok((block, line.checkpoint_certificate))
+        block.batch.requests.iter().try_for_each(|request| {
+            request.verify(&self.keys, &self.cluster).map_err(|error| error.to_string())
+        })
     }
-}
-
-fn decode(base64: &str) -> Result<Vec<u8>, String> {
-    BASE64.decode(base64.as_bytes()).map_err(|error| format!("invalid base64: {error}"))
-}
-
-/// Returns the first field that only one of the two lines has, or that differs between them.
-fn differing_field(line: &Value, written: &Value) -> Option<String> {
-    let (line, written) = (line.as_object()?, written.as_object()?);
-    let names = line.keys().chain(written.keys());
-    names.into_iter().find(|name| line.get(*name) != written.get(*name)).cloned()
-}
-
-/// The fields of a line that its block is made of.
-#[derive(Deserialize)]
-struct Line {
-    cluster: Digest,
-    height: Sequence,
-    epoch: Epoch,
-    parent: Digest,
-    timestamp_ms: Timestamp,
-    batch: Digest,
-    results_root: Digest,
-    membership: Digest,
-    next_epoch: Epoch,
-    batch_timestamp_ms: Timestamp,
-    checkpoint: bool,
-    change: Option<ChangeText>,
-    requests: Vec<RequestText>,
-    commit_certificate: CommitCertificateText,
-    checkpoint_certificate: Option<CheckpointCertificate>,
-}
-
-impl Line {
-    fn header(&self) -> BlockHeader {
-        BlockHeader {
-            cluster: self.cluster,
-            epoch: self.epoch,
-            height: self.height,
-            parent: self.parent,
-            timestamp: self.timestamp_ms,
-            batch: self.batch,
-            results_root: self.results_root,
-            membership: self.membership,
-            next_epoch: self.next_epoch,
-        }
-    }
-}
-
-#[derive(Clone, Deserialize)]
-#[serde(untagged)]
-enum ChangeText {
-    Rejoin { rejoin: ReplicaId, nonce: Digest, epoch: Epoch, signature: Signature },
-    Version { switch: Switch },
-    Configure { configure: Configure },
-}
-
-impl ChangeText {
-    fn change(self) -> Change {
-        match self {
-            Self::Rejoin { rejoin: replica, nonce, epoch, signature } => {
-                Change::Rejoin(Signed { value: Rejoin { epoch, replica, nonce }, signature })
-            }
-            Self::Version { switch } => Change::Version(switch),
-            Self::Configure { configure } => Change::Configure(configure),
-        }
-    }
-}
-
-#[derive(Deserialize)]
-struct RequestText {
-    signed_base64: String,
-    bundle: Option<BundlePath>,
-    signature: Signature,
-    result_base64: String,
 }

@@ -182,6 +182,11 @@ impl Block {
 
     /// Returns the whole block: the bytes that its hashes and signatures cover, and what they say in readable fields.
     pub(super) fn json(&self) -> Value {
+        self.json_with(self.requests().collect())
+    }
+
+    /// As [`Self::json`], with these in place of its requests.
+    pub(super) fn json_with(&self, requests: Vec<Value>) -> Value {
         let mut block: serde_json::Map<String, Value> =
             self.facts().into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
         let mut add = |name: &str, value: Value| block.insert(name.to_owned(), value);
@@ -195,12 +200,12 @@ impl Block {
             add("batch_timestamp_ms", json!(batch.timestamp));
             add("checkpoint", json!(batch.checkpoint));
             add("change", batch.change.as_ref().map_or(Value::Null, change));
-            add("requests", self.requests().collect());
+            add("requests", requests.into());
         }
         Value::Object(block)
     }
 
-    fn requests(&self) -> impl Iterator<Item = Value> + '_ {
+    pub(super) fn requests(&self) -> impl Iterator<Item = Value> + '_ {
         let blocks = self.stored.iter();
         blocks.flat_map(|block| block.batch.requests.iter().zip(&block.results)).map(request)
     }

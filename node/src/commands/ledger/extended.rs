@@ -15,6 +15,7 @@ use conclave_consensus::execution::ledger::{awaits_certified_state, stored_block
 use conclave_consensus::execution::own_snapshot::OwnSnapshot;
 use conclave_consensus::execution::snapshot_file::SnapshotWriter;
 use conclave_consensus::execution::storage::{StorageError, Table, TableReader as _};
+use conclave_crypto::Digest;
 use conclave_crypto::SecretKey;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,6 +29,7 @@ pub(in crate::commands) type Ledger = Layered<RocksStorage>;
 /// Executes the batches of journals on a ledger.
 pub(in crate::commands) struct Extension<'a> {
     home: &'a Home,
+    cluster: Digest,
     executor: Executor<Ledger, Machine>,
     /// The batches that have not been executed, by slot, the best first.
     slots: BTreeMap<Sequence, Vec<JournaledBatch>>,
@@ -46,7 +48,13 @@ impl<'a> Extension<'a> {
             .map_err(|error| CommandError::new(ExitCode::Error, error.to_string()))?;
         // After an emergency fix, only another build than the ledger names can execute the blocks.
         let executor = executor.accepting_builds();
-        Ok(Self { home, executor, slots: BTreeMap::new(), other_build: None })
+        Ok(Self {
+            home,
+            cluster: home.genesis.cluster(),
+            executor,
+            slots: BTreeMap::new(),
+            other_build: None,
+        })
     }
 
     /// The last block, with what an engine has to know of it.
@@ -152,11 +160,10 @@ impl<'a> Extension<'a> {
 
     /// The best batch of the next slot whose certificate is valid. Another organization may have written the journal.
     fn next(&self) -> Option<&JournaledBatch> {
-        let (cluster, members) =
-            (self.home.genesis.cluster(), self.executor.registry().membership());
+        let members = self.executor.registry().membership();
         self.slots.get(&self.height().next())?.iter().find(|batch| {
             batch.committed.epoch == members.epoch
-                && self.home.protocol.verify_journaled(&cluster, members, batch).is_ok()
+                && self.home.protocol.verify_journaled(&self.cluster, members, batch).is_ok()
         })
     }
 }

@@ -9,6 +9,7 @@ mod calls;
 pub(super) mod decisions;
 mod diff;
 mod doubt;
+mod export_line;
 mod extended;
 mod fork;
 mod governance;

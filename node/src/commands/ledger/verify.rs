@@ -149,8 +149,9 @@ fn check_ledger(
             ..Found::default()
         });
     }
+    let cluster = home.genesis.cluster();
     let certificate = |membership: &_, committed: &_| {
-        home.protocol.verify_certificate(&home.genesis.cluster(), membership, committed)
+        home.protocol.verify_certificate(&cluster, membership, committed)
     };
     let mut verified = verify(storage, &home.genesis, &certificate);
     // If these rows cannot be read, `verify` has reported that.
