@@ -6,13 +6,16 @@ use conclave_config::ExitCode;
 use conclave_config::home::node_config::NodeHome;
 use conclave_consensus::agreement::lost_journals::{EchoOrder, EchoRefusal};
 use conclave_consensus::common::types::ReplicaId;
-use std::io::{self, Write as _};
+use std::io::{self, BufRead as _, Read as _, Write as _};
 use std::path::PathBuf;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 /// The longest wait for a response.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
+
+/// The bytes that are read of the reply to a question.
+const REPLY_BYTES_MAX: u64 = 4 << 10;
 
 /// A refusal counts once it has lasted this long. A replica that has just started has not heard its peers yet.
 const SETTLING: Duration = Duration::from_secs(4);
@@ -98,7 +101,7 @@ fn confirm(survivors: &[String], is_given: bool) -> Result<(), CommandError> {
     }
     write!(io::stderr(), "Are the lost disks gone for good? [y/N] ")?;
     let mut reply = String::new();
-    io::stdin().read_line(&mut reply)?;
+    io::stdin().lock().take(REPLY_BYTES_MAX).read_line(&mut reply)?;
     if ["y", "yes"].contains(&reply.trim().to_lowercase().as_str()) {
         return Ok(());
     }

@@ -7,6 +7,7 @@ use crate::journal::{self, Records};
 use crate::runtime::evidence;
 use crate::storage::{Kind, OpenError};
 use conclave_config::ExitCode;
+use conclave_config::bounded::{Limit, Limited, is_too_large};
 use conclave_config::home::members_file;
 use conclave_config::home::node_config::{self, NodeConfig};
 use conclave_consensus::common::types::{ReplicaId, Sequence};
@@ -24,6 +25,15 @@ const LAST_BLOCK: &str = "last-block.json";
 
 /// The bytes that are read of that file. A Byzantine quorum's proof fits.
 const LAST_BLOCK_MAX: u64 = 1 << 20;
+
+/// The most bytes before the content of an entry. The reader of tar keeps long names and attributes in memory.
+const HEADER_BYTES_MAX: u64 = 1 << 20;
+
+/// The most bytes of one file of the journal. The largest is its log, of 160 MiB, which is read whole.
+const FILE_BYTES_MAX: u64 = 512 << 20;
+
+/// The most bytes of the journal: the largest window of the largest batches. A sparse entry may claim any length.
+const JOURNAL_BYTES_MAX: u64 = 64 << 30;
 
 /// The end of a ledger. The default stands for one that is empty or lost.
 #[derive(Default, Serialize, Deserialize)]
@@ -132,15 +142,28 @@ pub(super) fn read(path: &Path, home: &Home) -> Result<Pack, CommandError> {
 
 /// Writes only the plain files directly in `data/journal`, since another organization has made the archive.
 fn unpack(file: impl io::Read, journal: &Path) -> io::Result<Pack> {
-    let (mut archive, mut pack) = (tar::Archive::new(io::BufReader::new(file)), Pack::default());
+    let limit = Limit::new(HEADER_BYTES_MAX);
+    let mut archive = tar::Archive::new(Limited::new(io::BufReader::new(file), &limit));
+    let (mut pack, mut journal_bytes) = (Pack::default(), 0);
     for entry in archive.entries()? {
-        let mut entry = entry.map_err(|_| io::Error::other("it is not a whole tar archive"))?;
+        let mut entry = entry.map_err(|error| match is_too_large(&error) {
+            true => io::Error::other("an entry has a header of more than 1 MiB"),
+            false => io::Error::other("it is not a whole tar archive"),
+        })?;
         let (path, kind) = (entry.path()?.into_owned(), entry.header().entry_type());
+        // The content comes before the next header, whether it is read or skipped.
+        let stored = if kind.is_gnu_sparse() { entry.header().entry_size()? } else { entry.size() };
+        limit.set(stored.saturating_add(HEADER_BYTES_MAX));
         let Some((parent, name)) = path.parent().zip(path.file_name()) else { continue };
         if !(kind.is_file() || kind.is_gnu_sparse()) {
             continue;
         }
         if parent.ends_with("data/journal") {
+            journal_bytes = entry.size().saturating_add(journal_bytes);
+            if entry.size() > FILE_BYTES_MAX || journal_bytes > JOURNAL_BYTES_MAX {
+                let why = "it has a file of more than 512 MiB, or more than 64 GiB in all";
+                return Err(io::Error::other(why));
+            }
             io::copy(&mut entry, &mut fs::File::create(journal.join(name))?)?;
         } else if name == LAST_BLOCK {
             pack.last_block = Some(serde_json::from_reader(entry.take(LAST_BLOCK_MAX))?);
