@@ -32,6 +32,15 @@ use super::{Author, BrowseError, Browser, Mark};
 use crate::error::{ClientError, ErrorKind};
 use crate::sealing::Protection;
 
+/// The changes that are collected before the caller picks what it keeps of them.
+const BATCH_CHANGES: usize = 4096;
+
+/// The same in bytes of values.
+const BATCH_BYTES: usize = 4 << 20;
+
+/// Returns what a caller keeps of a change.
+type Keep<'a> = &'a (dyn Fn(Change) -> Option<Change> + Sync);
+
 /// How much of a history is wanted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -184,7 +193,14 @@ struct Walk<'a> {
     oldest: u64,
     /// The bytes that further values may take.
     room: usize,
-    found: Vec<Found>,
+    found: Batch,
+}
+
+/// Changes that the caller has not seen yet.
+#[derive(Default)]
+struct Batch {
+    changes: Vec<Found>,
+    bytes: usize,
 }
 
 impl Browser {
@@ -208,6 +224,28 @@ impl Browser {
         options: HistoryOptions,
         bytes_max: usize,
     ) -> Result<History, BrowseError> {
+        self.fetch_history(key, options, bytes_max, &Some).await
+    }
+
+    /// As [`Self::history`], but the lists have only what `keep` returns of each change, and no more stays in memory. All changes
+    /// are checked. There is no next page.
+    #[doc(hidden)]
+    pub async fn history_keeping(
+        &mut self,
+        key: &[u8],
+        options: HistoryOptions,
+        keep: impl Fn(Change) -> Option<Change> + Sync,
+    ) -> Result<History, BrowseError> {
+        Ok(History { next: None, ..self.fetch_history(key, options, usize::MAX, &keep).await? })
+    }
+
+    async fn fetch_history(
+        &mut self,
+        key: &[u8],
+        options: HistoryOptions,
+        bytes_max: usize,
+        keep: Keep<'_>,
+    ) -> Result<History, BrowseError> {
         // The walk begins at the read's height, which a liar could lower in a quorum read.
         let client = self.client.clone().with_quorum_reads(false).with_envelopes();
         let client = client.with_consistency(Consistency::Linearizable);
@@ -225,46 +263,69 @@ impl Browser {
         let fitting = walk.next.saturating_sub(options.versions_max).saturating_add(1);
         walk.oldest = options.oldest_version.max(fitting);
         walk.room = bytes_max;
+        let begin = if former.is_some() { walk.before } else { end_of(height) };
+        let first = walk.next;
         walk.take(present);
-        self.walk(&mut walk).await;
-        let gap = (!walk.is_done()).then(|| Gap {
-            newest: walk.next,
-            reason: self.reasons(),
-            is_permanent: self.is_hopeless(),
-        });
+        let read = if self.replicas_may_lie() { Mark::Proven } else { Mark::Reported };
+        // The read's own block counts too, if it decided where the walk began.
+        let mut mark = self.headers.get(&height).map_or(read, |attested| read.min(attested.mark));
+        let mut current = Vec::new();
+        let gap = loop {
+            self.walk(&mut walk).await;
+            let goes_on = !walk.is_done() && walk.found.is_full();
+            let gap = (!walk.is_done()).then(|| Gap {
+                newest: walk.next,
+                reason: self.reasons(),
+                is_permanent: self.is_hopeless(),
+            });
+            let changes = self.complete(key, &mut walk.found).await?;
+            mark = changes.iter().map(|change| change.mark).fold(mark, Mark::min);
+            current.extend(changes.into_iter().filter_map(keep));
+            if !goes_on {
+                break gap;
+            }
+        };
         let earlier = if walk.next == 0 && options.earlier_max > 0 {
             let including = |RequestPosition { height, index }| RequestPosition {
                 height,
                 index: index.saturating_add(1),
             };
-            let begin = if former.is_some() { walk.before } else { end_of(height) };
-            let before = walk.found.last().map_or(begin, |it| including(it.position));
-            Some(self.earlier_lives(key, before, former, options.earlier_max, bytes_max).await)
+            let before = if walk.next < first { including(walk.before) } else { begin };
+            let most = (options.earlier_max, bytes_max);
+            Some(self.earlier_lives(key, before, former, most, keep).await)
         } else {
             None
         };
-        let current = self.described(walk.found).await;
-        let read = if self.replicas_may_lie() { Mark::Proven } else { Mark::Reported };
-        // The read's own block counts too, if it decided where the walk began.
-        let own = self.headers.get(&height).map(|attested| attested.mark);
-        let mark = current.iter().map(|change| change.mark).chain(own).fold(read, Mark::min);
         let mut history = History { height, version, current, mark, gap, earlier, next: None };
         history.next = HistoryCursor::at_end_of(&history, options.after);
-        let mut changes = Vec::from_iter(&mut history.current);
-        if let Some(Ok(earlier)) = &mut history.earlier {
-            changes.extend(&mut earlier.changes);
-        }
-        Box::pin(self.decrypt(key, &mut changes)).await?;
-        self.name_authors(changes).await;
+        let earlier = history.earlier.iter_mut().flatten().flat_map(|it| &mut it.changes);
+        self.name_authors(history.current.iter_mut().chain(earlier).collect()).await;
         Ok(history)
     }
 
+    /// Empties a batch, and returns its changes with their headers' facts and their decrypted values.
+    async fn complete(
+        &mut self,
+        key: &[u8],
+        batch: &mut Batch,
+    ) -> Result<Vec<Change>, ClientError> {
+        let is_full = batch.is_full();
+        let mut changes = self.described(std::mem::take(batch).changes).await;
+        let Some(oldest) = changes.last().map(|it| it.position.height) else { return Ok(changes) };
+        if is_full {
+            // A long walk would otherwise collect a header for each version.
+            self.headers.retain(|height, _| *height <= oldest);
+        }
+        Box::pin(self.decrypt(key, &mut changes)).await?;
+        Ok(changes)
+    }
+
     /// Decrypts those values of a key that are sealed, as far as the client can.
-    async fn decrypt(&self, key: &[u8], changes: &mut [&mut Change]) -> Result<(), ClientError> {
+    async fn decrypt(&self, key: &[u8], changes: &mut [Change]) -> Result<(), ClientError> {
         if self.client.keeps_envelopes() {
             return Ok(());
         }
-        for Change { change, protection, .. } in changes.iter_mut().map(|it| &mut **it) {
+        for Change { change, protection, .. } in changes {
             let KeyChange::Put { value, .. } = change else { continue };
             match self.client.open(key, value).await {
                 Ok(None) => {}
@@ -330,7 +391,7 @@ impl Browser {
             next: version,
             oldest: 1,
             room: usize::MAX,
-            found: Vec::new(),
+            found: Batch::default(),
         })
     }
 
@@ -358,13 +419,13 @@ impl Browser {
         Ok(rest)
     }
 
-    /// Takes versions from one replica for as long as they hold, and then from the next one.
+    /// Takes versions from one replica for as long as they hold, and then from the next one. It pauses when its batch is full.
     async fn walk(&mut self, walk: &mut Walk<'_>) {
         let mut creating: Option<Vec<Found>> = None;
         let mut asked = BTreeSet::new();
         while let Some(replica) = self.next_source(&mut asked).await {
             let stopped = self.follow(&replica, walk).await;
-            if walk.is_done() {
+            if walk.is_done() || (stopped.is_ok() && walk.found.is_full()) {
                 return;
             }
             if creating.is_none() {
@@ -391,7 +452,7 @@ impl Browser {
     /// Follows one replica's links until it claims that only the creating block is left.
     async fn follow(&mut self, replica: &Member, walk: &mut Walk<'_>) -> Result<(), NoReply> {
         // Each round takes at least one version, or ends.
-        while !walk.is_done() && walk.before.height > walk.created {
+        while !walk.is_done() && !walk.found.is_full() && walk.before.height > walk.created {
             let limit = u32::try_from(walk.next - walk.oldest + 1).unwrap_or(u32::MAX);
             let (key, before) = (ByteBuf::from(walk.key), walk.before);
             let query = Query::Changes { key, before, limit, earlier_lives: false };
@@ -432,18 +493,21 @@ impl Browser {
         key: &[u8],
         mut before: RequestPosition,
         resumed: Option<Vec<Found>>,
-        changes_max: usize,
-        bytes_max: usize,
+        (changes_max, bytes_max): (usize, usize),
+        keep: Keep<'_>,
     ) -> Result<EarlierLives, String> {
         let is_resumed = resumed.is_some();
-        let (mut found, mut mark, mut more) = (resumed.unwrap_or_default(), Mark::Agreed, true);
-        let mut pruned_below = None;
+        let (mut batch, mut changes) = (Batch::default(), Vec::new());
+        resumed.into_iter().flatten().for_each(|found| batch.push(found));
+        let (mut count, mut bytes) = (batch.changes.len(), batch.bytes);
+        let (mut mark, mut more, mut pruned_below) = (Mark::Agreed, true, None);
         // Only the request that created the key and the read's own block add no change, so the list grows.
-        while more
-            && found.len() < changes_max
-            && found.iter().map(Found::bytes).sum::<usize>() < bytes_max
-        {
-            let limit = u32::try_from(changes_max - found.len()).unwrap_or(u32::MAX);
+        while more && count < changes_max && bytes < bytes_max {
+            if batch.is_full() {
+                let full = self.complete(key, &mut batch).await.map_err(|it| it.to_string())?;
+                changes.extend(full.into_iter().filter_map(keep));
+            }
+            let limit = u32::try_from(changes_max - count).unwrap_or(u32::MAX);
             let (key_bytes, limit) = (ByteBuf::from(key), limit.saturating_add(1));
             let query = Query::Changes { key: key_bytes, before, limit, earlier_lives: true };
             let Some((Reply::Changes { entries, end }, agreed)) =
@@ -457,18 +521,21 @@ impl Browser {
                 return Err(unproven());
             }
             for entry in &entries {
-                let changes = found_in_entry(key, entry);
-                if changes.is_empty() || entry.position() >= before {
+                let found = found_in_entry(key, entry);
+                if found.is_empty() || entry.position() >= before {
                     return Err(unproven());
                 }
                 before = entry.position();
                 // The puts after the last delete belong to the present life.
-                let is_first = found.is_empty() && !is_resumed;
+                let is_first = count == 0 && !is_resumed;
                 let is_present = |it: &Found| is_first && it.change != KeyChange::Delete;
-                found.extend(changes.into_iter().skip_while(is_present));
+                for found in found.into_iter().skip_while(is_present) {
+                    (count, bytes) = (count + 1, bytes + found.bytes());
+                    batch.push(found);
+                }
             }
             match end {
-                PageEnd::Unavailable(Unavailable::Pruned(floor)) if !found.is_empty() => {
+                PageEnd::Unavailable(Unavailable::Pruned(floor)) if count > 0 => {
                     pruned_below = Some(floor);
                 }
                 PageEnd::Unavailable(why) => {
@@ -478,10 +545,13 @@ impl Browser {
             }
             (mark, more) = (mark.min(agreed), end == PageEnd::More);
         }
-        pruned_below.take_if(|_| found.len() > changes_max);
-        more |= found.len() > changes_max || pruned_below.is_some();
-        found.truncate(changes_max);
-        Ok(EarlierLives { changes: self.described(found).await, mark, more, pruned_below })
+        let excess = count.saturating_sub(changes_max);
+        pruned_below.take_if(|_| excess > 0);
+        more |= excess > 0 || pruned_below.is_some();
+        batch.changes.truncate(batch.changes.len() - excess);
+        let last = self.complete(key, &mut batch).await.map_err(|it| it.to_string())?;
+        changes.extend(last.into_iter().filter_map(keep));
+        Ok(EarlierLives { changes, mark, more, pruned_below })
     }
 
     /// The page on which the voters agree. If it ends at their floor, an observer's longer page is taken, as its word.
@@ -578,6 +648,17 @@ impl Found {
     fn bytes(&self) -> usize {
         let value = if let KeyChange::Put { value, .. } = &self.change { value.len() } else { 0 };
         value + 2 * self.call.as_ref().map_or(0, String::len)
+    }
+}
+
+impl Batch {
+    fn push(&mut self, found: Found) {
+        self.bytes += found.bytes();
+        self.changes.push(found);
+    }
+
+    fn is_full(&self) -> bool {
+        self.changes.len() >= BATCH_CHANGES || self.bytes >= BATCH_BYTES
     }
 }
 

@@ -62,9 +62,11 @@ impl HistoryCommand {
         let mut options = HistoryOptions::default();
         options.versions_max = limit.into();
         options.earlier_max = if self.deleted { limit as usize } else { 1 };
+        let format = common.format(Format::Table);
+        let keep = |change| Some(if format == Format::Json { change } else { shortened(change) });
         let fetch = async {
             let mut browser = Browser::open(&client).await?;
-            let history = browser.history(&key, options).await?;
+            let history = browser.history_keeping(&key, options, keep).await?;
             Ok::<_, BrowseError>((browser, history))
         };
         let (browser, mut history) = closing(&client, fetch).await?;
@@ -91,7 +93,7 @@ impl HistoryCommand {
             earlier.pruned_below.take_if(|_| earlier.changes.len() > fitting);
             earlier.changes.truncate(fitting);
         }
-        print_aside(match common.format(Format::Table) {
+        print_aside(match format {
             Format::Json => json_line(&history_json(&key, &history, &browser)),
             Format::Simple | Format::Table => self.text(&history).into_bytes(),
         })
@@ -203,6 +205,21 @@ pub(crate) fn change_json(change: &Change) -> Map<String, Value> {
     object.insert("time".into(), date(change.timestamp).into());
     object.insert("mark".into(), change.mark.to_string().into());
     object
+}
+
+/// A change with only as much of its value and its call as a table shows.
+fn shortened(mut change: Change) -> Change {
+    // A character has up to four bytes. The last one decides whether a cell gets quotes.
+    const START_BYTES: usize = 4 * (VALUE_SHOWN_MAX + 1);
+    if let KeyChange::Put { value, .. } = &mut change.change
+        && value.len() > START_BYTES + 4
+    {
+        *value = [&value[..START_BYTES], &value[value.len() - 4..]].concat();
+    }
+    for call in [&mut change.call, &mut change.call_without_key].into_iter().flatten() {
+        *call = cut(call, CALL_SHOWN_MAX);
+    }
+    change
 }
 
 fn row(change: &Change) -> [String; 6] {

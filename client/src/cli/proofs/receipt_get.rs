@@ -194,7 +194,11 @@ impl GetReceipt {
         let mut options = HistoryOptions::default();
         options.versions_max = if self.version.is_some() { u64::MAX } else { 1 };
         options.oldest_version = self.version.unwrap_or(1);
-        let mut history = browser.history(key, options).await?;
+        let is_needed = |it: &Change| {
+            self.version.zip(it.change.version()).is_none_or(|(one, other)| one == other)
+        };
+        let keep = |change| Some(change).filter(is_needed);
+        let mut history = browser.history_keeping(key, options, keep).await?;
         if history.version == 0 {
             return Err(no_key(key, last_delete(&history).map(|it| it.position.height)));
         }
