@@ -214,15 +214,19 @@ struct Arguments {
 
 impl Arguments {
     fn of(text: &str) -> Result<Self, String> {
-        let (mut arguments, mut separated) = (Self::default(), false);
+        let (mut arguments, mut separated, mut may_have_option) = (Self::default(), false, true);
         let mut rest = text.trim_start();
         while let Some((found, after)) = word(rest, &[])? {
             let bare = !separated && rest.starts_with('-');
             rest = after.trim_start();
             // `--` is a key or a value, unless an option that it protects follows it.
-            let protects =
-                || rest.split_whitespace().any(|word| looks_like_option(word.as_bytes()));
-            if bare && found == b"--" && protects() {
+            let is_dashes = bare && found == b"--";
+            // A search that has failed is not repeated for each further `--`.
+            if is_dashes && may_have_option {
+                may_have_option =
+                    rest.split_whitespace().any(|it| looks_like_option(it.as_bytes()));
+            }
+            if is_dashes && may_have_option {
                 separated = true;
             } else if bare && looks_like_option(&found) {
                 arguments.options.push(found);

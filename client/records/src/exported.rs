@@ -2,7 +2,9 @@
 //!
 //! Each function takes the value of a record: a row of CSV as an object of strings, or a JSON object that is stored whole.
 
+use serde_json::value::RawValue;
 use serde_json::{Map, Value};
+use std::collections::BTreeMap;
 
 use crate::sheet::{BLOCK, DECRYPTED, INCOMPLETE};
 
@@ -53,9 +55,15 @@ pub fn was_decrypted(value: &[u8]) -> bool {
 }
 
 /// The fields of an object under their names in lower case, since people and programs change the case of a header.
+/// A list or an object is given as null, because its tree could take a hundred times its size.
 fn fields(value: &[u8]) -> Map<String, Value> {
-    let row: Map<String, Value> = serde_json::from_slice(value).unwrap_or_default();
-    row.into_iter().map(|(name, cell)| (name.trim().to_lowercase(), cell)).collect()
+    let row: BTreeMap<String, &RawValue> = serde_json::from_slice(value).unwrap_or_default();
+    let scalar = |cell: &RawValue| {
+        Some(cell.get()).filter(|it| !it.starts_with(['[', '{'])).and_then(|it| it.parse().ok())
+    };
+    let lowered =
+        |(name, cell): (String, _)| (name.trim().to_lowercase(), scalar(cell).unwrap_or_default());
+    row.into_iter().map(lowered).collect()
 }
 
 fn starts_with_key(value: &[u8]) -> bool {

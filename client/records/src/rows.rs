@@ -6,6 +6,7 @@
 
 use conclave_client_lib::text::shown;
 use serde::ser::{SerializeMap as _, Serializer as _};
+use std::collections::HashSet;
 
 use super::dialect::{Dialect, dialect};
 use super::guesses::{Doubt, header_is_record, quotes_join_rows};
@@ -13,6 +14,9 @@ use super::quoting::{RowLines, StrictQuotes};
 use super::record::{FirstReleaseForm, ParsedRecord, Record, RecordError};
 use super::sample::Sample;
 use super::syntax::{Header, Quotes, Syntax, find_name};
+
+/// The most fields of a row: four times as many as a spreadsheet has.
+const COLUMNS_MAX: usize = 65_536;
 
 /// Texts in the key column of a row of sums, in the languages that users' spreadsheets have had so far.
 const SUMS: [&str; 10] = [
@@ -116,8 +120,9 @@ impl Rows {
         while columns.len() > 1 && columns.last().is_some_and(String::is_empty) {
             columns.pop();
         }
-        for (index, column) in columns.iter().enumerate() {
-            if columns[..index].contains(column) {
+        let mut seen = HashSet::new();
+        for column in &columns {
+            if !seen.insert(column) {
                 let reason = format!(
                     "the header names '{column}' twice; if this is a line of titles, remove the lines above \
                      the column names; if the file has no header, name its columns with --columns"
@@ -146,6 +151,12 @@ impl Rows {
             let line = self.lines.borrow_mut().pop_front().unwrap_or(self.header_line);
             if !found {
                 return Ok(None);
+            }
+            if row.len() > COLUMNS_MAX {
+                let reason = format!(
+                    "a row has more than {COLUMNS_MAX} columns; check the separator and the line ends"
+                );
+                return Err(RecordError::new(line, reason));
             }
             if row.iter().any(|field| !field.trim_ascii().is_empty()) {
                 return Ok(Some((line, row)));

@@ -1,9 +1,9 @@
 //! A command's input and output. All of it may block for long, and must not keep interrupts from being noticed.
 
 use conclave_client_lib::sealing::Protection;
-use conclave_config::ExitCode;
 use conclave_config::program::streams::Destination;
-use std::io::{Read as _, Write as _};
+use conclave_config::{ExitCode, bounded};
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use super::run_blocking;
@@ -73,12 +73,9 @@ pub(crate) async fn read_file(what: &'static str, path: PathBuf) -> Result<Vec<u
 }
 
 fn read_all(input: impl std::io::Read, what: &str, from: &str) -> Result<Vec<u8>, Failure> {
-    let mut bytes = Vec::new();
-    input.take(INPUT_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(|error| {
-        Failure::new(ExitCode::Io, format!("cannot read the {what} from {from}: {error}"))
-    })?;
-    if bytes.len() as u64 > INPUT_BYTES_MAX {
-        return Err(Failure::invalid(format!("the {what} in {from} has more than 8 MiB")));
-    }
-    Ok(bytes)
+    bounded::read(input, INPUT_BYTES_MAX).map_err(|error| {
+        let code =
+            if bounded::is_too_large(&error) { ExitCode::InvalidInput } else { ExitCode::Io };
+        Failure::new(code, format!("cannot read the {what} from {from}: {error}"))
+    })
 }

@@ -6,7 +6,7 @@ use conclave_client_lib::client::Client;
 use conclave_client_lib::sealing::Generation;
 use conclave_client_lib::text::shown;
 use conclave_config::files::write_whole;
-use conclave_config::{ExitCode, shell_word};
+use conclave_config::{ExitCode, bounded, shell_word};
 use conclave_consensus::execution::governance::{
     Denial, Motion, Operation, Overview, RecoveryPart, Reply,
 };
@@ -36,6 +36,9 @@ pub(in crate::cli) struct Recover {
     #[arg(long)]
     accept_incomplete: bool,
 }
+
+/// The most bytes of the file in which a home keeps a [`Tally`].
+const TALLY_BYTES_MAX: u64 = 16 << 20;
 
 /// The fate of a file's rows.
 #[derive(Default, Serialize, Deserialize)]
@@ -102,7 +105,9 @@ impl Recover {
         // The cluster reports a key that it leaves out only once, so the home keeps that for a second run.
         let record = common.home()?.config.directories()[0]
             .join(format!("left-out-{}.json", digests.parts[0]));
-        let recorded = fs::read(&record).ok().and_then(|it| serde_json::from_slice(&it).ok());
+        let recorded = bounded::read_file(&record, TALLY_BYTES_MAX)
+            .ok()
+            .and_then(|it| serde_json::from_slice(&it).ok());
         let (mut file, mut tally): (_, Tally) =
             (StateFile::open(&self.file)?, recorded.unwrap_or_default());
         let changed =

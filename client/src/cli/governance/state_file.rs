@@ -2,6 +2,7 @@
 //! The cuts depend on the rows alone, so every owner computes the same digest.
 
 use conclave_client_lib::text::from_base64;
+use conclave_config::bounded::{Lines, is_too_large};
 use conclave_config::saved_seal::SavedSeal;
 use conclave_config::text::Utf8Text;
 use conclave_consensus::execution::governance::seals::SEALS_MAX;
@@ -11,7 +12,7 @@ use conclave_crypto::Digest;
 use serde::Deserialize;
 use std::cmp::Reverse;
 use std::fs::File;
-use std::io::{BufRead as _, BufReader, Read as _};
+use std::io::BufReader;
 use std::path::{Path, PathBuf};
 
 use crate::cli::output::Failure;
@@ -23,6 +24,8 @@ const ROW_BYTES_MAX: usize = 2 << 20;
 /// JSON takes up to six bytes for one.
 const LINE_BYTES_MAX: u64 = 7 * ROW_BYTES_MAX as u64;
 const SEAL_LINES_MAX: usize = SEALS_MAX * (1 + TAKEOVERS_SEARCHED);
+const TOO_LARGE: &str =
+    "a vote recovers rows of at most 2 MiB; move this line to a file for `conclave import`";
 
 /// The digests of a whole file.
 pub(super) struct StateDigests {
@@ -68,8 +71,7 @@ impl StateDigests {
 /// A state file that is being read.
 pub(super) struct StateFile {
     path: PathBuf,
-    input: BufReader<Utf8Text<File>>,
-    lines: u64,
+    lines: Lines<BufReader<Utf8Text<File>>>,
     /// The row that did not fit the last part.
     carried: Option<Row>,
     /// The seals in the lines that were read.
@@ -96,7 +98,8 @@ impl StateFile {
         let input = BufReader::new(
             File::open(path).and_then(|it| Utf8Text::new(it, None)).map_err(unreadable)?,
         );
-        Ok(Self { path: path.to_owned(), input, lines: 0, carried: None, seals: Vec::new() })
+        let lines = Lines::new(input, LINE_BYTES_MAX);
+        Ok(Self { path: path.to_owned(), lines, carried: None, seals: Vec::new() })
     }
 
     /// The lines of this sealed prefix: its last generation, and then that before each takeover.
@@ -132,18 +135,19 @@ impl StateFile {
             return Ok(self.carried.take());
         }
         let why = loop {
-            let Some(line) = self.next_line()? else { return Ok(None) };
-            // Files that were joined have a byte-order mark at the start of each part.
-            let line = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&line);
-            match parse(line) {
+            let line = match self.lines.next_line() {
+                Ok(Some(line)) => line,
+                Ok(None) => return Ok(None),
+                Err(error) if is_too_large(&error) => break TOO_LARGE,
+                Err(error) => return Err(Failure::file("read", &self.path, &error)),
+            };
+            match parse(&line) {
                 Some((key, value)) if key.len() + value.len() <= ROW_BYTES_MAX => {
                     return Ok(Some((key, value)));
                 }
-                Some(_) => {
-                    break "a vote recovers rows of at most 2 MiB; move this line to a file for `conclave import`";
-                }
+                Some(_) => break TOO_LARGE,
                 None => {
-                    match SavedSeal::parse(line).filter(|_| self.seals.len() < SEAL_LINES_MAX) {
+                    match SavedSeal::parse(&line).filter(|_| self.seals.len() < SEAL_LINES_MAX) {
                         Some(seal) => self.seals.push(seal),
                         None => {
                             break "expected a key and a value in UTF-8, or an unaltered seal, as `conclave-node recover` and `snapshot export` write them; in place of `export --at`, run `conclave-node archive replay --until`";
@@ -152,21 +156,11 @@ impl StateFile {
                 }
             }
         };
-        Err(Failure::invalid(format!("{}, line {}: {why}", self.path.display(), self.lines)))
-    }
-
-    /// The next line that is not blank.
-    fn next_line(&mut self) -> Result<Option<Vec<u8>>, Failure> {
-        let mut line = Vec::new();
-        while line.trim_ascii().is_empty() {
-            line.clear();
-            self.lines += 1;
-            let read = (&mut self.input).take(LINE_BYTES_MAX).read_until(b'\n', &mut line);
-            if read.map_err(|error| Failure::file("read", &self.path, &error))? == 0 {
-                return Ok(None);
-            }
-        }
-        Ok(Some(line))
+        Err(Failure::invalid(format!(
+            "{}, line {}: {why}",
+            self.path.display(),
+            self.lines.number()
+        )))
     }
 }
 

@@ -1,6 +1,7 @@
 //! Finds the settings of a connection where `psql` does: in the URL or the keywords, then in the service file, then in the
 //! environment, then in the user's other files. The driver knows only the first, and not all of libpq's settings.
 
+use conclave_config::bounded;
 use conclave_system::places::libpq;
 use conclave_system::private::Access;
 use conclave_system::shell::make_private;
@@ -11,6 +12,9 @@ use std::net::IpAddr;
 use std::path::Path;
 
 use crate::cli::output::warn;
+
+/// The most bytes of a file of services or passwords.
+const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// What becomes of a setting.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -362,7 +366,12 @@ fn service(
 }
 
 fn read_text(path: &str) -> Option<String> {
-    conclave_config::text::decode(&fs::read(path).ok()?).ok()
+    let bytes = bounded::read_file(path, FILE_BYTES_MAX).inspect_err(|error| {
+        if bounded::is_too_large(error) {
+            warn(&format!("{path} is ignored, because {error}"));
+        }
+    });
+    conclave_config::text::decode(&bytes.ok()?).ok()
 }
 
 fn split(text: &str, separator: char) -> (&str, &str) {

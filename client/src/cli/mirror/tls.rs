@@ -1,5 +1,6 @@
 //! The TLS of a connection, which checks as much of the server's certificate as libpq's `sslmode` promises.
 
+use conclave_config::bounded;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{
     WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature,
@@ -17,6 +18,9 @@ use webpki::{
     CertRevocationList, EndEntityCert, ExpirationPolicy, KeyUsage, OwnedCertRevocationList,
     RevocationOptionsBuilder,
 };
+
+/// The most bytes of a file in PEM. The revocation list of a large authority has tens of megabytes.
+const PEM_BYTES_MAX: u64 = 128 << 20;
 
 use super::certificate::{Modernized, is_authority, is_for_tls};
 use super::settings::Settings;
@@ -53,7 +57,9 @@ pub(super) fn configure(settings: &Settings) -> Result<ClientConfig, String> {
                 let unusable = |why: String| {
                     format!("cannot read an unencrypted private key in PEM from {file}: {why}")
                 };
-                let key = PrivateKeyDer::from_pem_file(file)
+                let pem = bounded::read_file(file, PEM_BYTES_MAX)
+                    .map_err(|error| unusable(error.to_string()))?;
+                let key = PrivateKeyDer::from_pem_slice(&pem)
                     .map_err(|error| unusable(error.to_string()))?;
                 let key = provider
                     .key_provider
@@ -71,7 +77,9 @@ pub(super) fn configure(settings: &Settings) -> Result<ClientConfig, String> {
 }
 
 fn read<T: PemObject>(file: &str, what: &str) -> Result<Vec<T>, String> {
-    match T::pem_file_iter(file).and_then(Iterator::collect::<Result<Vec<_>, _>>) {
+    let pem = bounded::read_file(file, PEM_BYTES_MAX)
+        .map_err(|error| format!("cannot read {file}: {error}"))?;
+    match T::pem_slice_iter(&pem).collect::<Result<Vec<_>, _>>() {
         Ok(found) if found.is_empty() => Err(format!("{file} has no {what} in PEM")),
         read => read.map_err(|error| format!("cannot read {file}: {error}")),
     }

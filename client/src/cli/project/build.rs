@@ -1,6 +1,6 @@
 //! Runs cargo with the flags that make a module cheap to start, and the same on every machine.
 
-use conclave_config::ExitCode;
+use conclave_config::{ExitCode, bounded};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -12,6 +12,9 @@ use super::new::altered_library_file;
 use super::toolchain::{TARGET, Toolchain, output};
 use crate::cli::governance::module_file;
 use crate::cli::output::{Failure, Format, note, print, print_json};
+
+/// The most bytes of a source file, or of a module as its compiler leaves it, with debugging information.
+const FILE_BYTES_MAX: u64 = 64 << 20;
 
 /// Each call pays for the pages of the stack, of which Rust would take sixteen.
 const STACK_BYTES: usize = 64 << 10;
@@ -184,5 +187,5 @@ fn directory_of(package: &Value) -> Option<&Path> {
 }
 
 pub(super) fn read(path: &Path) -> Result<Vec<u8>, Failure> {
-    fs::read(path).map_err(|error| Failure::file("read", path, &error))
+    bounded::read_file(path, FILE_BYTES_MAX).map_err(|error| Failure::file("read", path, &error))
 }

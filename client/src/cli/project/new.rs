@@ -3,6 +3,7 @@
 
 use conclave_application::host::is_valid_name;
 use conclave_client_lib::text::shown;
+use conclave_config::bounded;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -68,7 +69,9 @@ pub(super) fn altered_library_file(project: &Path) -> Option<PathBuf> {
     let copy = Some(project.join("conclave")).filter(|copy| copy.is_dir())?;
     let mut files = LIBRARY.iter().map(|(path, text)| (copy.join(path), text));
     files
-        .find(|(file, text)| !fs::read(file).is_ok_and(|bytes| bytes == text.as_bytes()))
+        .find(|(file, text)| {
+            !bounded::read_file(file, text.len() as u64).is_ok_and(|bytes| bytes == text.as_bytes())
+        })
         .map(|(file, _)| file)
 }
 

@@ -3,6 +3,7 @@
 use clap::Args;
 use conclave_client_lib::client::Client;
 use conclave_client_lib::error::ClientError;
+use conclave_config::bounded::{Limit, Limited};
 use conclave_config::text::Utf8Text;
 use conclave_consensus::clients::sealing::inputs::{OPENED, envelopes_in};
 use serde_json::value::RawValue;
@@ -13,6 +14,9 @@ use crate::cli::common::json_input::read_json;
 use crate::cli::common::sealed_for::SealedFor;
 use crate::cli::common::{print_aside, while_read};
 use crate::cli::output::{Failure, note, print};
+
+/// The most bytes of one JSON value, with the white space before it. A reply or a page of events has at most 4 MiB.
+const VALUE_BYTES_MAX: u64 = 16 << 20;
 
 /// Arguments of `sealed wrap`.
 #[derive(Debug, Args)]
@@ -66,8 +70,7 @@ impl Open {
         std::thread::spawn(move || read_values(&sender));
         let mut has_noted = false;
         while let Some(value) = while_read(values.recv()).await.flatten() {
-            let value = value
-                .map_err(|error| Failure::invalid(format!("the input is not JSON: {error}")))?;
+            let value = value.map_err(|error| unreadable(&error))?;
             let opened = if self.disclose {
                 client.disclose_json(value.get()).await
             } else {
@@ -88,16 +91,30 @@ impl Open {
     }
 }
 
+fn unreadable(error: &serde_json::Error) -> Failure {
+    Failure::invalid(match error.io_error_kind() {
+        Some(io::ErrorKind::FileTooLarge) => format!(
+            "a JSON value has more than {} MiB; pass its parts one after the other, as `jq -c '.[]'` does",
+            VALUE_BYTES_MAX >> 20
+        ),
+        _ => format!("the input is not JSON: {error}"),
+    })
+}
+
 fn has_closed_envelope(opened: &str) -> bool {
     envelopes_in(opened.as_bytes()).len() > opened.matches(&format!(r#","{OPENED}":"#)).count()
 }
 
 fn read_values(sender: &mpsc::Sender<serde_json::Result<Box<RawValue>>>) {
+    let limit = Limit::new(VALUE_BYTES_MAX);
     // The command may have ended.
     let _ = match Utf8Text::new(io::stdin(), None) {
-        Ok(text) => serde_json::Deserializer::from_reader(BufReader::new(text))
-            .into_iter()
-            .try_for_each(|it| sender.blocking_send(it)),
+        Ok(text) => {
+            serde_json::Deserializer::from_reader(Limited::new(BufReader::new(text), &limit))
+                .into_iter()
+                .inspect(|_| limit.set(VALUE_BYTES_MAX))
+                .try_for_each(|it| sender.blocking_send(it))
+        }
         Err(error) => sender.blocking_send(Err(serde_json::Error::io(error))),
     };
 }

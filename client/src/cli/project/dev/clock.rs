@@ -1,7 +1,7 @@
 //! Moves the cluster's clock ahead when the user types a duration such as `+31d`.
 
 use conclave_config::{date, dev_clock};
-use std::io::{self, BufRead as _};
+use std::io::{self, BufRead as _, Read as _};
 use std::time::Duration;
 use tokio::sync::mpsc;
 
@@ -11,6 +11,9 @@ use crate::cli::output::{Failure, note};
 
 /// All jumps together stay below this, so that dates keep their four digits.
 const OFFSET_MAX: Duration = Duration::from_secs(1000 * 365 * 24 * 60 * 60);
+
+/// A longer line is read in parts.
+const LINE_BYTES_MAX: u64 = 4 << 10;
 
 /// Runs until the output fails.
 pub(super) async fn jump_on_request(cluster: &Cluster) -> Result<(), Failure> {
@@ -56,7 +59,7 @@ fn after(offset: Duration, line: &str) -> Result<Duration, &'static str> {
 /// The next line of standard input; `None` at its end.
 fn next_line() -> Option<String> {
     conclave_system::streams::wait_for_typed_line();
-    let line = io::stdin().lock().split(b'\n').next()?.ok()?;
+    let line = io::stdin().lock().take(LINE_BYTES_MAX).split(b'\n').next()?.ok()?;
     Some(String::from_utf8_lossy(&line).into_owned())
 }
 

@@ -89,13 +89,16 @@ impl Source {
 
     /// The file of AssemblyScript that exports `run`.
     fn entry(&self) -> Result<&Path, Failure> {
-        let is_entry = |text: String| text.contains("export function run") && text.contains("i32");
+        let is_entry = |bytes: Vec<u8>| {
+            str::from_utf8(&bytes)
+                .is_ok_and(|it| it.contains("export function run") && it.contains("i32"))
+        };
         let scripts = self
             .built
             .iter()
             .flat_map(Stamps::keys)
             .filter(|it| it.extension() == Some("ts".as_ref()));
-        match Vec::from_iter(scripts.filter(|it| fs::read_to_string(it).is_ok_and(is_entry)))[..] {
+        match Vec::from_iter(scripts.filter(|it| read(it).is_ok_and(is_entry)))[..] {
             [entry] => Ok(entry.strip_prefix(&self.directory).unwrap_or(entry)),
             _ => Err(Failure::invalid(
                 "the project needs exactly one .ts file with `export function run(kind: i32)`",
