@@ -84,5 +84,20 @@ class Input(Case):
             code, _, errors = run("receipt", _PATH, "--genesis", genesis)
             self.assertEqual((code, errors.count("\n")), (3, 1), errors)
 
+    def test_a_genesis_may_reach_its_limits_and_not_exceed_them(self) -> None:
+        genesis = GENESIS.read_bytes()
+        lines = 500_000 - genesis.count(b"\n")
+        for rest, words in [
+            (b"#" * ((16 << 20) - len(genesis)), ""),
+            (b"#" * ((16 << 20) - len(genesis) + 1), "larger than 16 MiB"),
+            (b"#'.,\n" * lines, ""),
+            (b"\n" * (lines + 1), "more than 500000 lines"),
+            (b"x = ['''#''', " + b"1," * 200_000 + b"]", "more than 400000 keys"),
+            (b'x = { "#\\"".' + b"a." * 100 + b"a = 1 }", "more than 100 dots"),
+        ]:
+            code, _, errors = run("receipt", _PATH, "--genesis", self.write(genesis + rest))
+            self.assertEqual(code, 3 if words else 0, errors)
+            self.assertIn(words, errors)
+
     def _is_proven(self, content: object) -> bool:
         return bool(self.verdict("receipt", self.write(content), GENESIS)["proven"])

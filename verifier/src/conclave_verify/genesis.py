@@ -5,10 +5,12 @@ the id of a genesis that breaks Conclave's other rules.
 """
 
 import ipaddress
+import re
 import tomllib
 import unicodedata
 from collections.abc import Mapping
 from dataclasses import dataclass
+from itertools import islice
 
 from .document import Node, decode_text
 from .encoding import listed, number, sized
@@ -18,6 +20,22 @@ from .members import MEMBERS_MAX, Member, Membership, encode_members
 
 _CLOCK_WINDOW_MS = 10_000
 _ROLES = ("admin", "writer", "reader")
+
+_BYTES_MAX = 16 << 20
+_LINES_MAX = 500_000
+_TOKENS_MAX = 400_000
+_DOTS_MAX = 100
+# A comment, a string that may lack its end, a word, or a punctuation mark.
+_TOKEN = re.compile(
+    r"""\#.*
+    | "{3} (?: [^"\\]++ | \\[\s\S] | "(?!"") )*+ "{0,5}
+    | '{3} (?: [^']++ | '(?!'') )*+ '{0,5}
+    | " (?: [^"\\\n]++ | \\. )*+ "?
+    | ' [^'\n]*+ '?
+    | [\w+-]++
+    | \S""",
+    re.VERBOSE,
+)
 
 
 @dataclass(frozen=True)
@@ -33,9 +51,21 @@ class Genesis:
     def parse(data: bytes) -> "Genesis":
         """Read the content of `genesis.toml`, or raise `GenesisError`."""
         try:
-            return _genesis(Node(tomllib.loads(decode_text(data))))
+            require(len(data) <= _BYTES_MAX, "the file is larger than 16 MiB")
+            return _genesis(_parse_toml(decode_text(data)))
         except (ValueError, RecursionError) as error:
             raise GenesisError(str(error)) from None
+
+
+def _parse_toml(text: str) -> Node:
+    # A parsed value takes far more memory than its text, and a dotted key the square of its parts.
+    require(text.count("\n") <= _LINES_MAX, f"the file has more than {_LINES_MAX} lines")
+    tokens = (it[0] for it in _TOKEN.finditer(text) if not it[0].startswith("#"))
+    first = list(islice(tokens, _TOKENS_MAX + 1))
+    excess = f"the file has more than {_TOKENS_MAX} keys, values and punctuation marks"
+    require(len(first) <= _TOKENS_MAX, excess)
+    require(first.count(".") <= _DOTS_MAX, f"the keys have more than {_DOTS_MAX} dots")
+    return Node(tomllib.loads(text))
 
 
 def _genesis(file: Node) -> Genesis:
