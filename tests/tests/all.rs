@@ -32,6 +32,7 @@ mod invoices;
 mod keys;
 mod leases;
 mod ledger_commands;
+mod limits;
 mod locks;
 mod lost_disks;
 mod lost_journals;
