@@ -71,6 +71,10 @@ impl Budget {
                 return Err(TOO_LARGE.into());
             }
             permit.merge(self.charge(data.len())?);
+            // Otherwise a few large uploads that stall would leave nothing for smaller requests.
+            if bytes.len() + data.len() > self.bytes.available_permits() {
+                return Err(TOO_MANY_REQUESTS.into());
+            }
             bytes.extend_from_slice(&data);
         }
         Ok((bytes.freeze(), permit))
@@ -131,6 +135,17 @@ mod tests {
         assert_eq!(refused.message(), "etcdserver: too many requests");
         drop(permit);
         assert!(budget.read(body(10), 10).await.is_ok());
+    }
+
+    #[tokio::test]
+    async fn large_bodies_leave_as_much_as_one_of_them_takes() {
+        let (budget, large) = (Budget::new(4 * (REQUEST_BYTES + (1 << 20))), 1 << 20);
+        let mut held = Vec::new();
+        while let Ok((_, permit)) = budget.read(body(large), large).await {
+            held.push(permit);
+        }
+        assert_eq!(held.len(), 3);
+        assert!(budget.read(body(large / 2), large).await.is_ok());
     }
 
     #[tokio::test]

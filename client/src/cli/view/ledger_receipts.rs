@@ -14,6 +14,7 @@ use conclave_consensus::execution::sessions::RequestPosition;
 use conclave_crypto::envelope::Envelope;
 use conclave_verdict::{Place, Verified};
 use serde_json::{Value, json};
+use tokio::sync::Semaphore;
 
 use super::ledger::{Version, call_json, text, words};
 use super::site::{Problem, Reply, Site};
@@ -21,6 +22,9 @@ use crate::cli::common::require_proofs;
 use crate::cli::common::sealed_values::HIDDEN;
 use crate::cli::proofs::facts;
 use crate::cli::proofs::summary::Summary;
+
+/// The receipts that are uploaded and checked at once. Each may take several times its 64 MiB.
+static CHECKS: Semaphore = Semaphore::const_new(2);
 
 pub(super) fn routes() -> Router<Site> {
     Router::new()
@@ -46,9 +50,13 @@ async fn disclose(State(site): State<Site>, Json(asked): Json<Version>) -> Reply
 async fn check(State(site): State<Site>, body: Body) -> Reply {
     require_proofs(site.client.genesis(), "receipts")?;
     let too_large = |_| format!("a receipt has at most {} MiB", RECEIPT_BYTES_MAX >> 20);
+    let permit = CHECKS.acquire().await.expect("it is never closed");
     let bytes = to_bytes(body, RECEIPT_BYTES_MAX).await.map_err(too_large)?;
     // A large file takes a while, and this thread also serves the cluster's connections.
-    let checked = tokio::task::spawn_blocking(move || verdict(&bytes, site.client.genesis()));
+    let checked = tokio::task::spawn_blocking(move || {
+        let _permit = permit;
+        verdict(&bytes, site.client.genesis())
+    });
     checked.await?.map(Json)
 }
 
