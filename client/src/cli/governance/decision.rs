@@ -7,7 +7,7 @@ use conclave_config::ExitCode;
 use conclave_consensus::agreement::evidence::Proven;
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::execution::applications::Answer;
-use conclave_consensus::execution::governance::{Operation, Overview, Reply, extended};
+use conclave_consensus::execution::governance::{Motion, Operation, Overview, Reply, extended};
 use serde_json::{Value, json};
 
 use super::vote::Vote;
@@ -83,9 +83,12 @@ impl Decision {
             ));
         }
         vote.warnings.iter().for_each(|warning| warn(warning));
+        let is_recovery =
+            matches!(vote.operation, Operation::Propose { motion: Motion::Recover { .. }, .. });
         let options = [
             vote.is_for_module.then_some(" --module FILE"),
             vote.taken_over.map(|_| " --reader DIR"),
+            is_recovery.then_some(" --state FILE"),
         ];
         Self {
             request: Request::Released(vote.operation),
