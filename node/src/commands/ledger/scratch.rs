@@ -52,7 +52,8 @@ fn delete_on_signal() -> io::Result<()> {
                 _ = terminated.recv() => terminate,
             })
         })?;
-    for directory in DIRECTORIES.lock().iter() {
+    let directories = DIRECTORIES.lock();
+    for directory in directories.iter() {
         // RocksDB may be making a file meanwhile.
         let _ = fs::remove_dir_all(directory).or_else(|_| fs::remove_dir_all(directory));
     }
@@ -61,6 +62,8 @@ fn delete_on_signal() -> io::Result<()> {
 
 /// Returns the error for a failure of the temporary directory's disk, which is not the ledger's.
 pub(crate) fn refused(error: impl Display) -> CommandError {
+    // If a signal is deleting the directories, that is the cause, and the process ends while this waits.
+    drop(DIRECTORIES.lock());
     let message = format!(
         "the blocks cannot be executed again: {error}; set TMPDIR to a directory with enough free space for the state"
     );
