@@ -6,38 +6,36 @@
 use crate::error::{ArchiveError, Cause};
 use crate::layout::{self, MARKER};
 use crate::reading::{Archive, Listed};
+use conclave_config::bounded;
 use conclave_config::files::{directory_of, write_whole};
 use conclave_consensus::common::types::Sequence;
 use conclave_crypto::digest::{Digest, digest};
 use serde::{Deserialize, Serialize};
-use std::fs::{self, File};
-use std::io::{self, BufReader, ErrorKind, Read as _};
+use std::fs;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 /// A memory grows by 67 bytes with each epoch.
 const BYTES_MAX: u64 = 16 << 20;
 
-/// The file in which this user's checks remember one archive.
+/// The files in which this user's checks remember one archive, one for each of its names.
 #[derive(Clone, Debug)]
 pub struct Memory {
-    path: PathBuf,
-    /// `None` before the first check.
-    seen: Option<Seen>,
+    /// A file has seen nothing before the first check.
+    files: Vec<(PathBuf, Option<Seen>)>,
 }
 
-/// The bounds of an archive at a passed check. A bookmark of release 0.8 has only the first two fields.
+/// The bounds of an archive at a passed check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seen {
-    pub(crate) cluster: Digest,
-    first_block: Sequence,
+    pub(crate) first_block: Sequence,
     /// The snapshot from which the oldest states follow, unless they follow from the genesis.
-    first_snapshot: Option<Sequence>,
-    last_snapshot: Option<Sequence>,
+    pub(crate) first_snapshot: Option<Sequence>,
+    pub(crate) last_snapshot: Option<Sequence>,
     /// The height and the hash of the last block.
     pub(crate) last_block: Option<(Sequence, Digest)>,
     /// The hash of the last block of each epoch.
-    #[serde(default)]
-    ends: Vec<Digest>,
+    pub(crate) ends: Vec<Digest>,
 }
 
 impl Memory {
@@ -47,42 +45,26 @@ impl Memory {
     /// If the file is there and cannot be read.
     pub fn of(archive: &Archive) -> Result<Option<Self>, ArchiveError> {
         let Some(state) = conclave_system::places::state() else { return Ok(None) };
-        let place = digest("archive-place", &[archive.store.place().as_bytes()]);
         let folder = state.join("conclave/archives").join(archive.members().cluster().to_string());
-        Self::in_file(folder.join(format!("{place}.json"))).map(Some)
-    }
-
-    pub(crate) fn in_file(path: PathBuf) -> Result<Self, ArchiveError> {
-        let read = || -> io::Result<Seen> {
-            Ok(serde_json::from_reader(BufReader::new(File::open(&path)?.take(BYTES_MAX)))?)
+        let file = |place: &String| {
+            folder.join(format!("{}.json", digest("archive-place", &[place.as_bytes()])))
         };
-        let seen = match read() {
-            Ok(seen) => Some(seen),
-            Err(error)
-                if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) =>
-            {
-                None
-            }
-            Err(error) => {
-                return Err(Cause::File.because(format!(
-                    "cannot read {}, the memory of the last check: {error}; without that file, the next check counts as the first",
-                    path.display()
-                )));
-            }
-        };
-        Ok(Self { path, seen })
+        Self::in_files(archive.store.places().iter().map(file)).map(Some)
     }
 
-    /// Where it is kept.
-    #[must_use]
-    pub fn path(&self) -> &Path {
-        &self.path
+    pub(crate) fn in_files(paths: impl IntoIterator<Item = PathBuf>) -> Result<Self, ArchiveError> {
+        let files = paths.into_iter().map(|path| read(&path).map(|seen| (path, seen)));
+        Ok(Self { files: files.collect::<Result<_, _>>()? })
     }
 
-    /// What the last check has seen, if there was one.
+    /// The height of the last block that a check has seen; `None` before the first check.
     #[must_use]
-    pub fn seen(&self) -> Option<&Seen> {
-        self.seen.as_ref()
+    pub fn height(&self) -> Option<Sequence> {
+        self.seen().filter_map(Seen::height).max()
+    }
+
+    fn seen(&self) -> impl Iterator<Item = &Seen> {
+        self.files.iter().filter_map(|(_, seen)| seen.as_ref())
     }
 
     /// Checks that the archive still leads to the remembered block, through the same members.
@@ -95,28 +77,52 @@ impl Memory {
 
     pub(crate) fn demand(
         &self,
-        check: impl FnOnce(&Seen) -> Result<(), ArchiveError>,
+        check: impl FnMut(&Seen) -> Result<(), ArchiveError>,
     ) -> Result<(), ArchiveError> {
-        self.seen.as_ref().map_or(Ok(()), check).map_err(|error| {
+        let mut distinct = Vec::from_iter(self.seen());
+        distinct.dedup();
+        distinct.into_iter().try_for_each(check).map_err(|error| {
             if !matches!(error.cause(), Cause::Damaged | Cause::Fork | Cause::Gap) {
                 return error;
             }
-            let path = self.path.display();
+            let kept = self.files.iter().filter(|(_, seen)| seen.is_some());
+            let paths =
+                Vec::from_iter(kept.map(|(path, _)| path.display().to_string())).join(" and ");
             error.advising(format!(
-                "to accept that the archive is no longer as the last check saw it, remove {path}"
+                "to accept that the archive is no longer as the last check saw it, remove {paths}"
             ))
         })
     }
 
-    /// Replaces it, after a check has passed.
+    /// Replaces it, after a check has passed. Returns its directory.
     ///
     /// # Errors
     /// When the file system refuses.
-    pub fn keep(&mut self, seen: &Seen) -> io::Result<()> {
-        fs::create_dir_all(directory_of(&self.path))?;
-        write_whole(&self.path, &serde_json::to_vec(seen)?)?;
-        self.seen = Some(seen.clone());
-        Ok(())
+    pub fn keep(self, seen: &Seen) -> Result<PathBuf, ArchiveError> {
+        let mut directory = PathBuf::new();
+        for (path, _) in self.files {
+            directory = directory_of(&path).to_owned();
+            let write = || {
+                fs::create_dir_all(&directory)?;
+                write_whole(&path, &serde_json::to_vec(seen)?)
+            };
+            write().map_err(|error| {
+                Cause::File.because(format!("cannot write {}: {error}", path.display()))
+            })?;
+        }
+        Ok(directory)
+    }
+}
+
+fn read(path: &Path) -> Result<Option<Seen>, ArchiveError> {
+    match bounded::read_file(path, BYTES_MAX).and_then(|it| Ok(serde_json::from_slice(&it)?)) {
+        Ok(seen) => Ok(Some(seen)),
+        // After `su`, HOME may be another user's.
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory | ErrorKind::PermissionDenied) => Ok(None),
+        Err(error) => Err(Cause::File.because(format!(
+            "cannot read {}, the memory of the last check: {error}; without that file, the next check counts as the first",
+            path.display()
+        ))),
     }
 }
 
@@ -124,21 +130,6 @@ impl Memory {
 pub(crate) const LAST_CHECK: &str = "the last check";
 
 impl Seen {
-    pub(crate) fn new(
-        archive: &Archive,
-        snapshots: &[Listed],
-        last_block: (Sequence, Digest),
-    ) -> Self {
-        Self {
-            cluster: archive.members().cluster(),
-            first_block: archive.first_block(),
-            first_snapshot: first_snapshot(archive, snapshots),
-            last_snapshot: snapshots.last().map(|it| it.height),
-            last_block: Some(last_block),
-            ends: archive.ends.clone(),
-        }
-    }
-
     /// The height of the last block.
     #[must_use]
     pub fn height(&self) -> Option<Sequence> {
@@ -192,7 +183,8 @@ impl Seen {
     }
 }
 
-fn first_snapshot(archive: &Archive, snapshots: &[Listed]) -> Option<Sequence> {
+/// The snapshot from which the oldest states follow; `None` if they follow from the genesis, or from nothing.
+pub(crate) fn first_snapshot(archive: &Archive, snapshots: &[Listed]) -> Option<Sequence> {
     let mut heights = snapshots.iter().map(|it| it.height);
     heights.find(|it| archive.gives_state(Some(*it))).filter(|_| !archive.gives_state(None))
 }

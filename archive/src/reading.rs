@@ -69,6 +69,12 @@ impl Archive {
         Ok(archive)
     }
 
+    /// Whether it lies in this store.
+    #[must_use]
+    pub fn is_in(&self, store: &Store) -> bool {
+        self.store.places().last() == store.places().last()
+    }
+
     /// The height with which it begins.
     #[must_use]
     pub fn first_block(&self) -> Sequence {

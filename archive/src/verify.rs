@@ -2,7 +2,7 @@
 
 use crate::error::{ArchiveError, Cause};
 use crate::layout::{self, folder_start};
-use crate::memory::{LAST_CHECK, Memory, Seen};
+use crate::memory::{LAST_CHECK, Memory, Seen, first_snapshot};
 use crate::reading::{Archive, Listed};
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::message::BlockHeader;
@@ -17,13 +17,31 @@ const BOOKMARK: &str = "the bookmark";
 /// What an earlier check has proven, so that the next one need not read it again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Bookmark {
-    /// The bounds of the archive.
-    #[serde(flatten)]
-    pub seen: Seen,
+    cluster: Digest,
+    first_block: Sequence,
+    first_snapshot: Option<Sequence>,
+    /// The newest snapshot.
+    snapshot: Option<Listed>,
+    /// The hash of the last block of each epoch; `None` in a bookmark of release 0.8.
+    ends: Option<Vec<Digest>>,
     /// The snapshots that were compared with their blocks, the oldest first.
     #[serde(default)]
     snapshots: Vec<Listed>,
     folders: Vec<Folder>,
+}
+
+impl Bookmark {
+    /// The bounds of the archive at that check.
+    #[must_use]
+    pub fn seen(&self) -> Seen {
+        Seen {
+            first_block: self.first_block,
+            first_snapshot: self.first_snapshot,
+            last_snapshot: self.snapshot.map(|it| it.height),
+            last_block: self.folders.last().map(|it| (it.height, it.hash)),
+            ends: self.ends.clone().unwrap_or_default(),
+        }
+    }
 }
 
 /// What a check knows of an archive from elsewhere.
@@ -82,14 +100,14 @@ pub fn verify(
     progress: &dyn Fn(u64, u64),
 ) -> Result<Verified, ArchiveError> {
     let (first_block, snapshots) = (archive.first_block(), archive.snapshots()?);
-    if let Some(other) = bookmark.map(|it| it.seen.cluster).filter(|it| *it != genesis.cluster()) {
+    if let Some(other) = bookmark.map(|it| it.cluster).filter(|it| *it != genesis.cluster()) {
         return Err(Cause::Foreign.because(format!("the bookmark belongs to cluster {other}")));
     }
     let Walked { folders, blocks, bytes } = walk(archive, bookmark, progress)?;
     let last = folders.last().map(|it| (it.height, it.hash));
     // The walk has compared the bookmark's blocks.
     let mut proven = last;
-    if let Some(Bookmark { seen, .. }) = bookmark {
+    if let Some(seen) = bookmark.map(Bookmark::seen) {
         seen.check_start(archive, &snapshots, BOOKMARK)?;
         seen.check_end(archive, BOOKMARK, seen.last_block)?;
         proven = seen.last_block;
@@ -126,7 +144,11 @@ pub fn verify(
         snapshots_checked: new.len() as u64,
         segment_bytes: bytes,
         bookmark: Bookmark {
-            seen: Seen::new(archive, &snapshots, (last.height, last.hash)),
+            cluster: genesis.cluster(),
+            first_block,
+            first_snapshot: first_snapshot(archive, &snapshots),
+            snapshot: snapshots.last().copied(),
+            ends: Some(archive.ends.clone()),
             snapshots: snapshots.iter().copied().filter(|it| it.height <= last.height).collect(),
             folders,
         },
@@ -150,7 +172,7 @@ fn walk(
     let known = bookmark.map_or(&[][..], |it| &it.folders);
     let below = known.last().map_or(Sequence(0), |it| it.height);
     // Without the hashes of the epochs' ends, only the old blocks can show that the members are the same.
-    let spares = bookmark.is_some_and(|it| it.seen.last_block.is_some());
+    let spares = bookmark.is_some_and(|it| it.ends.is_some());
     let from = if spares { below.0 } else { next.0 - 1 };
     let show =
         |height: Sequence| progress(height.0.saturating_sub(from), claimed.0.saturating_sub(from));

@@ -288,7 +288,8 @@ fn a_clean_stop_archives_the_last_write_and_a_replay_recovers_any_earlier_moment
     sh(&cluster, script).succeeds();
     cluster.nodes[1].stop();
     cluster.stop_all();
-    sh(&cluster, "conclave-node archive verify --home net/node1").succeeds();
+    let verified = sh(&cluster, "conclave-node archive verify archive --home net/node1").succeeds();
+    assert!(verified.stdout.contains("has every request"), "{verified:?}");
     sh(&cluster, "client 0 export stock/ --at block:$(cat good) --archive archive --out auditors.csv; cmp ours.csv auditors.csv").succeeds();
 
     let replay =
@@ -301,6 +302,7 @@ fn a_clean_stop_archives_the_last_write_and_a_replay_recovers_any_earlier_moment
     replay("--until 2001-01-01").exits(1).says(&["the ledger begins at"]);
     replay("--until 2999-01-01").exits(1).says(&["`now` stands for its end"]);
     replay("--until block:99999").exits(1).says(&["`now` stands for its end"]);
+    replay("--out state.jsonl").exits(3).says(&["--until now"]);
     replay("--until now --out a.snapshot").exits(3).says(&["state file"]);
 
     let state = replay("--until block:$(cat good) --out -").succeeds().stdout;
@@ -332,15 +334,17 @@ fn no_command_is_content_with_an_archive_that_ends_early() {
     // The store goes back, and then has the newest state only in a snapshot.
     archive("replay archive --out newest -w json").succeeds();
     sh(&cluster, "mv archive whole; cp -r early archive").succeeds();
-    for line in ["verify archive", "verify archive", "replay archive --until now"] {
+    for line in ["verify archive", "verify net/../archive", "replay archive --until now"] {
         archive(line).exits(1).says(&["of the last check", "remove"]);
     }
+    sh(&cluster, "mv archive moved; ln -s moved archive").succeeds();
     sh(&cluster, "client 0 get title --at now --archive archive")
         .exits(1)
         .says(&["of the last check"]);
     sh(&cluster, "rm -r .state; conclave-node archive verify --home net/node1")
         .exits(1)
         .says(&["its replica has stopped"]);
+    archive("replay --home net/node1 --until now").exits(1).says(&["the replica's own ledger"]);
     sh(
         &cluster,
         &format!(
@@ -391,8 +395,24 @@ fn a_snapshot_is_not_saved_below_archived_blocks() {
     cluster.stop_all();
     // The cluster is lost between the two segments of that backlog.
     sh(&cluster, "rm $(ls archive/blocks/*/* | tail -1)").succeeds();
-    let replay =
-        |line: &str| sh(&cluster, &format!("conclave-node archive replay --home net/node1 {line}"));
+    let replay = |line: &str| {
+        sh(
+            &cluster,
+            &format!("conclave-node archive replay archive --genesis net/genesis.toml {line}"),
+        )
+    };
     replay("--out backup").exits(1).says(&["a snapshot needs a checkpoint", "--until now"]);
     assert_eq!(replay("--until now --out state -w json").succeeds().json()["keys"], 18);
+}
+
+#[test]
+fn a_replica_that_stops_under_writes_archives_the_last_one_or_says_that_it_has_not() {
+    let mut cluster = archiving_seldom(&Setup::raft());
+    let load = Workload::start(cluster.client_home(1), "load", 2);
+    load.wait_for_more(20);
+    cluster.nodes[1].stop();
+    assert!(load.finish().failed.is_empty());
+    let verified = sh(&cluster, "conclave-node archive verify --home net/node1");
+    let has_warned = cluster.nodes[1].log_text().contains("the archive lacks the blocks from");
+    assert!(verified.code == 0 || has_warned, "{verified:?}");
 }

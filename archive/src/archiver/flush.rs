@@ -29,34 +29,50 @@ pub(super) struct Flushing {
 }
 
 impl<S: Storage> Flush<S> {
-    /// Waits until the archive has every request that is executed by now, and warns if it gives up. The replica must still run.
+    /// Waits, for a bounded time, until the archive has every request that is executed by now. The replica must still run.
     pub fn wait(&self) {
-        let Replica { ledger, status, flushing, .. } = &self.0;
-        let (began, tip) = (Instant::now(), ledger.height().unwrap_or_default());
-        let wanted = last_request(tip, |height| ledger.block(height).ok().flatten());
-        flushing.is_wanted.store(true, Relaxed);
-        loop {
-            let restored = Sequence(flushing.restored.load(Relaxed));
-            if restored >= wanted {
-                return;
-            }
-            let status = status.lock().clone();
-            let stable = ledger.certified_state().map(|(target, _)| target.height());
-            let (why, limit) = match &status.trouble {
-                Some(trouble) => (&trouble[..], CHECKPOINT_WAIT),
-                None if status.height.is_none() => ("the store does not reply", CHECKPOINT_WAIT),
-                None if stable <= Some(restored) => {
-                    ("too few replicas run to certify them", CHECKPOINT_WAIT)
-                }
-                None => ("the upload takes too long", WAIT_MAX),
-            };
-            if began.elapsed() >= limit {
-                return tracing::warn!(
-                    "the archive lacks the blocks from {} to {wanted} until this replica runs again: {why}",
-                    restored.next()
-                );
-            }
+        let (began, wanted) = (Instant::now(), self.last_request());
+        self.0.flushing.is_wanted.store(true, Relaxed);
+        while self.restored() < wanted && began.elapsed() < self.obstacle().1 {
             std::thread::sleep(PAUSE);
+        }
+    }
+
+    /// After a wait, warns of the requests that the archive lacks. The replica must have stopped, or more may follow.
+    pub fn report(&self) {
+        let (restored, last) = (self.restored(), self.last_request());
+        if self.0.flushing.is_wanted.load(Relaxed) && restored < last {
+            let (first, (why, _)) = (restored.next(), self.obstacle());
+            tracing::warn!(
+                "the archive lacks the blocks from {first} to {last} until this replica runs again: {why}"
+            );
+        }
+    }
+
+    fn restored(&self) -> Sequence {
+        Sequence(self.0.flushing.restored.load(Relaxed))
+    }
+
+    fn last_request(&self) -> Sequence {
+        let ledger = &self.0.ledger;
+        last_request(ledger.height().unwrap_or_default(), |height| {
+            ledger.block(height).ok().flatten()
+        })
+    }
+
+    /// Why the archive is behind, and how long that is worth waiting for.
+    fn obstacle(&self) -> (String, Duration) {
+        let status = self.0.status.lock().clone();
+        let stable = self.0.ledger.certified_state().map(|(target, _)| target.height());
+        match status.trouble {
+            Some(trouble) => (trouble, CHECKPOINT_WAIT),
+            None if status.height.is_none() => {
+                ("the store does not reply".to_owned(), CHECKPOINT_WAIT)
+            }
+            None if stable <= Some(self.restored()) => {
+                ("no checkpoint covers them yet".to_owned(), CHECKPOINT_WAIT)
+            }
+            None => ("the upload has not ended".to_owned(), WAIT_MAX),
         }
     }
 }

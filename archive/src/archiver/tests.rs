@@ -313,17 +313,25 @@ fn the_memory_and_the_bookmark_notice_ends_of_epochs_that_former_members_have_si
     released
         .as_object_mut()
         .unwrap()
-        .retain(|name, _| ["cluster", "first_block", "folders"].contains(&&name[..]));
+        .retain(|name, _| ["cluster", "first_block", "snapshot", "folders"].contains(&&name[..]));
     released["epoch"] = 2.into();
     let released: Bookmark = serde_json::from_value(released).unwrap();
     assert_eq!(folder.verify(Some(&released)).unwrap().blocks_checked, 40);
+    let snapshot = layout::snapshot(Sequence(40));
+    fs::rename(folder.path(&snapshot), folder.path("away")).unwrap();
+    assert_names(&folder.verify(Some(&released)).unwrap_err(), Cause::Damaged, &snapshot);
+    fs::rename(folder.path("away"), folder.path(&snapshot)).unwrap();
 
     fs::write(folder.path(&end), forged.read(&end)).unwrap();
     for bookmark in [Some(&bookmark), Some(&released), None] {
         assert_names(&folder.verify(bookmark).unwrap_err(), Cause::Fork, &end);
     }
     let refusal = folder.memory().check_end(&mut folder.open()).unwrap_err();
-    assert_names(&refusal, Cause::Fork, &format!("remove {}", folder.memory().path().display()));
+    assert_names(
+        &refusal,
+        Cause::Fork,
+        &format!("remove {}", folder.path("").with_file_name("memory").display()),
+    );
 }
 
 #[test]

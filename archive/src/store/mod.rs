@@ -57,7 +57,7 @@ pub struct Store {
     folder: Option<Arc<Folder>>,
     /// For a bucket, its endpoint and the origin of its keys, in words.
     settings: Option<String>,
-    place: String,
+    places: Vec<String>,
     runner: Arc<Runner>,
 }
 
@@ -89,7 +89,7 @@ impl Store {
         variables: &Variables,
     ) -> Result<Self, ArchiveError> {
         let runner = Arc::new(Runner::new(access.stop.clone())?);
-        let (clients, settings, folder, place) = match location {
+        let (clients, settings, folder, places) = match location {
             Location::Bucket { name, prefix } => {
                 let refused = |why| Cause::Settings.because(why);
                 let settings =
@@ -99,7 +99,7 @@ impl Store {
                     "{location} {}",
                     settings.endpoint().unwrap_or_default().trim_end_matches('/')
                 );
-                (clients, Some(settings.describe()), None, place)
+                (clients, Some(settings.describe()), None, vec![place])
             }
             Location::Folder(path) => {
                 let folder = Arc::new(Folder { path: path.clone(), spared: access.spared.clone() });
@@ -107,18 +107,20 @@ impl Store {
                 let reads: Arc<dyn ObjectStore> =
                     Arc::new(runner.blocking("open the folder", move || opened.open())??);
                 let (writes, checksummed) = (Arc::clone(&reads), Arc::clone(&reads));
-                // Links are not followed, since whoever has the store could redirect one.
-                let absolute = std::path::absolute(path).unwrap_or_else(|_| path.clone());
-                let place = PathBuf::from_iter(&absolute).display().to_string();
-                (Clients { reads, writes, checksummed }, None, Some(folder), place)
+                let names = [std::path::absolute(path), path.canonicalize()].into_iter().flatten();
+                let mut places =
+                    Vec::from_iter(names.map(|it| PathBuf::from_iter(&it).display().to_string()));
+                places.dedup();
+                (Clients { reads, writes, checksummed }, None, Some(folder), places)
             }
         };
-        Ok(Self { clients, needs_checksums: Arc::default(), folder, settings, place, runner })
+        Ok(Self { clients, needs_checksums: Arc::default(), folder, settings, places, runner })
     }
 
-    /// Where it is, in words that do not depend on the working directory or on the credentials.
-    pub(crate) fn place(&self) -> &str {
-        &self.place
+    /// Its names, which depend neither on the working directory nor on the credentials. A folder has the path as it was typed,
+    /// since whoever has the store could redirect a link, and last the real one, which all spellings share.
+    pub(crate) fn places(&self) -> &[String] {
+        &self.places
     }
 
     /// A whole object; `None` if there is none.

@@ -299,7 +299,8 @@ impl<M: Clone + Send + Sync + std::fmt::Debug + 'static> Threads<M> {
     pub(super) fn stop(mut self, node: &Node, clean: bool) -> Result<(), NodeError> {
         self.shared.snapshots.close();
         // This may take long, and after the hand-over the peers wait for the connections to close.
-        self.archive.take().map(|(thread, _)| thread.end()).transpose()?;
+        let (archiver, flush) = self.archive.take().unzip();
+        archiver.map(Thread::end).transpose()?;
         if clean {
             self.hand_over(node);
         }
@@ -314,6 +315,7 @@ impl<M: Clone + Send + Sync + std::fmt::Debug + 'static> Threads<M> {
         let journal = self.replica.end()?;
         drop(journal.stop()?);
         self.executor.end()?;
+        flush.inspect(Flush::report);
         self.background.end()?;
         self.status_queue.end()?;
         self.browse.end()?;

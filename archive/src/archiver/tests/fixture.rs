@@ -129,16 +129,15 @@ impl Folder {
 
     /// Verifies it as the command does, which compares it with the last passed check.
     pub(super) fn check(&self, bookmark: Option<&Bookmark>) -> Result<Verified, ArchiveError> {
-        let (mut archive, mut memory) =
-            (Archive::open(self.store(), &self.genesis)?, self.memory());
+        let (mut archive, memory) = (Archive::open(self.store(), &self.genesis)?, self.memory());
         let known = Known { memory: Some(&memory), bookmark, pins: &[] };
         let verified = crate::verify(&mut archive, &self.genesis, known, &|_, _| {})?;
-        memory.keep(&verified.bookmark.seen).unwrap();
+        memory.keep(&verified.bookmark.seen()).unwrap();
         Ok(verified)
     }
 
     pub(super) fn memory(&self) -> Memory {
-        Memory::in_file(self.directory.path().join("memory")).unwrap()
+        Memory::in_files([self.directory.path().join("memory")]).unwrap()
     }
 
     fn archiver(&self, ledger: LedgerHandle<MemoryStorage>) -> Archiver<MemoryStorage> {

@@ -187,7 +187,7 @@ impl Life {
                     .unwrap();
             }
             // A first check cannot know that the members are former ones.
-            3 if self.folder.memory().seen().is_some() => self.forge(&objects),
+            3 if self.folder.memory().height().is_some() => self.forge(&objects),
             _ => self.strip(&name),
         }
         self.story.push(format!("damage {kind} of {name}"));

@@ -5,14 +5,16 @@ mod replay;
 mod verify;
 
 use super::CommandError;
-use super::ledger::{Output, print};
+use super::ledger::{self, Home, Output, height, print};
 use super::snapshot_input::progress_bar;
-use conclave_archive::{Access, Archive, ArchiveError, Memory, Store};
+use conclave_archive::{Access, Archive, ArchiveError, Memory, Store, last_request};
 use conclave_config::archive::{CREDENTIALS_FILE_NAME, Location};
 use conclave_config::home::node_config::NodeConfig;
 use conclave_config::home::node_config::NodeSettings;
 use conclave_config::{ExitCode, genesis};
 use conclave_consensus::common::membership::Genesis;
+use conclave_consensus::common::types::Sequence;
+use conclave_consensus::execution::ledger::stored_block;
 use indicatif::ProgressBar;
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
@@ -101,6 +103,24 @@ impl Source {
             .map_err(|it| place.fault(it))?;
         let memory = Memory::of(&archive).map_err(|it| place.fault(it))?;
         Ok(Opened { archive, genesis, place, memory })
+    }
+
+    /// The last block with a request in the ledger of the stopped replica that writes this archive, or why that is not known.
+    fn last_request(&self, archive: &Archive) -> Result<Sequence, String> {
+        let path = self.home.as_deref().ok_or("no --home was given")?;
+        let own = Place::of_home(path).and_then(|it| it.store(Some(path)));
+        if !own.is_ok_and(|it| archive.is_in(&it)) {
+            return Err("the home does not name this archive".to_owned());
+        }
+        let unreadable = |error: CommandError| format!("it cannot be read: {error}");
+        let home = Home::load(path).map_err(unreadable)?;
+        if home.is_running {
+            return Err("the replica runs; `conclave status` shows whether its archive is behind"
+                .to_owned());
+        }
+        let ledger = home.ledger().map_err(unreadable)?;
+        let tip = height(&ledger).map_err(ledger::unreadable).map_err(unreadable)?;
+        Ok(last_request(tip, |it| stored_block(&ledger, it).ok()))
     }
 }
 

@@ -9,7 +9,7 @@ use crate::commands::{ACCEPT_INCOMPLETE, CommandError, create_output, unwritable
 use crate::machine::Machine;
 use crate::new_file::NewFile;
 use crate::storage::{RocksStorage, SharedResources};
-use conclave_archive::{ArchiveError, Listed, Step};
+use conclave_archive::{ArchiveError, Listed, Memory, Step};
 use conclave_config::program::streams::{remarks, takes_standard_output};
 use conclave_config::program::when::{When, Zone};
 use conclave_config::{ExitCode, date};
@@ -46,8 +46,8 @@ pub(super) struct Replay {
     /// Save the last state in this new file: a snapshot, or with --until a state file; - is standard output.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// End as high as the blocks lead and a snapshot can be saved, although the archive has a later state.
-    #[arg(long, conflicts_with = "until")]
+    /// End as high as the blocks lead and a snapshot can be saved, although the archive or the home has a later state.
+    #[arg(long)]
     accept_incomplete: bool,
 }
 
@@ -64,12 +64,7 @@ struct Reached {
 
 impl Replay {
     pub(super) fn run(self, output: Output) -> Result<(), CommandError> {
-        if self.until.is_some()
-            && self.out.as_ref().is_some_and(|it| it.extension() == Some("snapshot".as_ref()))
-        {
-            let message = "--until saves a state file and no snapshot, which needs a checkpoint's certificate; give --out a name such as state.jsonl";
-            return Err(CommandError::new(ExitCode::InvalidInput, message));
-        }
+        self.check_name()?;
         let mut opened = self.source.open()?;
         let file = self
             .out
@@ -102,6 +97,7 @@ impl Replay {
             // With crash faults, the end of an epoch names no root.
             ("state_root", json!(root.filter(|it| *it != Digest::ZERO))),
             ("certified", json!(opened.genesis.faults().replicas_may_lie())),
+            ("verified_height", json!(opened.memory.as_ref().and_then(Memory::height))),
         ];
         if let Some((path, file)) = file {
             let mut file = BufWriter::with_capacity(BUFFER_BYTES, file);
@@ -125,6 +121,21 @@ impl Replay {
         Ok(decisions.list.iter().try_for_each(|decision| writeln!(out, "{decision}"))?)
     }
 
+    /// `--until` decides which kind of file is saved, and is easily forgotten.
+    fn check_name(&self) -> Result<(), CommandError> {
+        let message = match (self.until, self.out.as_ref().and_then(|it| it.extension()?.to_str()))
+        {
+            (Some(_), Some("snapshot")) => {
+                "--until saves a state file and no snapshot, which needs a checkpoint's certificate; give --out a name such as state.jsonl"
+            }
+            (None, Some("jsonl")) => {
+                "without --until the file is a snapshot; for a state file, add `--until now`"
+            }
+            _ => return Ok(()),
+        };
+        Err(CommandError::new(ExitCode::InvalidInput, message))
+    }
+
     /// The block that `--until` names, or else the newest one whose state the archive has.
     fn wanted_end(
         &self,
@@ -139,7 +150,12 @@ impl Replay {
             place.error("the archive has no block yet; try again when its replica has caught up")
         })?;
         match moment {
-            Moment::Now => Ok(newest),
+            Moment::Now => match self.source.last_request(archive) {
+                Ok(later) if later > newest && !self.accept_incomplete => Err(place.error(format!(
+                    "the archive ends with block {newest}, and the replica's own ledger has a request in block {later}; take that state with `conclave-node recover`, or {ACCEPT_INCOMPLETE}"
+                ))),
+                Ok(_) | Err(_) => Ok(newest),
+            },
             Moment::After(height) if height <= newest => Ok(height),
             Moment::After(height) => Err(place.error(format!(
                 "the archive ends with block {newest}, below block {height}; `now` stands for its end"
@@ -160,12 +176,10 @@ impl Replay {
     ) -> Result<Sequence, CommandError> {
         let last = archive.claimed_height().map_err(|it| place.fault(it))?.unwrap_or_default();
         let mut end = wanted.min(last).max(from);
-        let or_accept =
-            if self.until.is_none() { format!(", or {ACCEPT_INCOMPLETE}") } else { String::new() };
         if end < wanted && !self.accept_incomplete {
             let newest = archive.newest_state().map_err(|it| place.fault(it))?.unwrap_or_default();
             return Err(place.error(format!(
-                "the blocks end with block {last}, and only a snapshot has the later state of block {newest}; to begin at that one, name neither a start nor an earlier end{or_accept}"
+                "the blocks end with block {last}, and only a snapshot has the later state of block {newest}; to begin at that one, name neither a start nor an earlier end, or {ACCEPT_INCOMPLETE}"
             )));
         }
         if self.out.is_some() && self.until.is_none() {
@@ -173,7 +187,7 @@ impl Replay {
                 archive.last_checkpoint(from, end).map_err(|it| place.fault(it))?.unwrap_or(from);
             if checkpoint < end && !self.accept_incomplete {
                 return Err(place.error(format!(
-                    "a snapshot needs a checkpoint, so it would lack the blocks from {} to {end}; save their state with `--until now`, try again when the archive has caught up{or_accept}",
+                    "a snapshot needs a checkpoint, so it would lack the blocks from {} to {end}; save their state with `--until now`, try again when the archive has caught up, or {ACCEPT_INCOMPLETE}",
                     checkpoint.next()
                 )));
             }

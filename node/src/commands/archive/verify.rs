@@ -1,20 +1,18 @@
 //! `archive verify`: checks an archive with the genesis, and with what its user knows from elsewhere.
 
 use super::{Opened, Source, bar};
-use crate::commands::ledger::{Home, height};
 use crate::commands::{CommandError, open_input, unwritable};
-use conclave_archive::{Bookmark, Known, Memory, Seen, last_request};
+use conclave_archive::{Bookmark, Known, Memory};
 use conclave_config::files::write_whole;
 use conclave_config::program::command_line::on_disk;
-use conclave_config::{ExitCode, date, text};
+use conclave_config::{ExitCode, bounded, date, text};
 use conclave_consensus::clients::receipt::{Demand, RECEIPT_BYTES_MAX};
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::message::BlockHeader;
 use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::ledger::stored_block;
 use conclave_verdict::{Verified, fault_of_age, require_proofs, text_of};
 use serde_json::{Value, json};
-use std::io::{self, ErrorKind, Read as _};
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -22,7 +20,7 @@ use std::time::{Duration, UNIX_EPOCH};
 const BOOKMARK_BYTES_MAX: usize = 256 << 20;
 
 const FIRST_CHECK: &str = "none, so this one cannot know whether the oldest or newest blocks are missing, or forged by former members; \
-    look at the first block, and give --pin with a recent receipt";
+    look at the first block and the time, and unless the protocol is raft give --pin with a recent receipt";
 
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct Verify {
@@ -65,17 +63,18 @@ impl Verify {
                 format!("the end of {} {why}", place.0),
             ));
         }
-        if let Some(lacked) =
-            self.last_request_of_stopped_replica().filter(|it| *it > verified.height)
-        {
-            let message = format!(
-                "the archive ends with block {}, and its replica has stopped with a request in block {lacked}; run the cluster until `conclave status` shows that the archive is not behind",
-                verified.height
-            );
-            return Err(place.error(message));
-        }
-        let seen = memory.iter().filter_map(Memory::seen).chain(bookmark.iter().map(|it| &it.seen));
-        let compared = seen.filter_map(Seen::height).max();
+        let ledger = match self.source.last_request(&archive) {
+            Ok(lacked) if lacked > verified.height => {
+                return Err(place.error(format!(
+                    "the archive ends with block {}, and its replica has stopped with a request in block {lacked}; run the cluster until `conclave status` shows that the archive is not behind",
+                    verified.height
+                )));
+            }
+            Ok(_) => "the archive has every request of this replica's ledger".to_owned(),
+            Err(why) => format!("not compared, since {why}"),
+        };
+        let marked = bookmark.and_then(|it| it.seen().height());
+        let compared = memory.as_ref().and_then(Memory::height).max(marked);
         let kept = self.remember(memory, &verified.bookmark)?;
         let is_certified = genesis.faults().replicas_may_lie();
         let proof = match archive.first_block().0 {
@@ -106,33 +105,20 @@ impl Verify {
             ),
             ("earlier_height", json!(compared)),
             ("memory", json!(kept)),
+            ("ledger", json!(ledger)),
         ])
     }
 
-    /// `None` unless the command has named the archive by the home of a stopped replica, whose ledger can be read.
-    fn last_request_of_stopped_replica(&self) -> Option<Sequence> {
-        let home =
-            Home::load(self.source.home.as_deref().filter(|_| self.source.archive.is_none())?)
-                .ok()?;
-        let ledger = (!home.is_running).then(|| home.ledger())?.ok()?;
-        Some(last_request(height(&ledger).ok()?, |it| stored_block(&ledger, it).ok()))
-    }
-
-    /// Keeps what a passed check has seen, and returns the file of the memory. A bookmark can stand in for one that cannot be written.
+    /// Keeps what a passed check has seen, and returns the place of the memory. A bookmark can stand in for one that cannot be written.
     fn remember(
         &self,
         memory: Option<Memory>,
         bookmark: &Bookmark,
     ) -> Result<String, CommandError> {
-        let kept = memory.ok_or_else(|| "this user has no home directory".to_owned()).and_then(
-            |mut memory| {
-                let path = memory.path().display().to_string();
-                memory
-                    .keep(&bookmark.seen)
-                    .map_err(|error| format!("cannot write {path}: {error}"))?;
-                Ok(path)
-            },
-        );
+        let kept = memory
+            .ok_or_else(|| "this user has no home directory".to_owned())
+            .and_then(|it| it.keep(&bookmark.seen()).map_err(|error| error.to_string()))
+            .map(|it| it.display().to_string());
         let Some(path) = &self.bookmark else {
             return kept.map_err(|why| {
                 let message = format!(
@@ -184,10 +170,8 @@ fn read_pin(path: &Path, genesis: &Genesis) -> Result<BlockHeader, CommandError>
     Ok(verified.map_err(refused)?.file.header().clone())
 }
 
-/// Reads one byte more than is allowed, so that the parser refuses a longer file.
 fn read(path: &Path, bytes_max: usize) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    open_input(path)?.take(bytes_max as u64 + 1).read_to_end(&mut bytes).map(|_| bytes)
+    bounded::read(open_input(path)?, bytes_max as u64)
 }
 
 fn unreadable(path: &Path, error: &io::Error) -> CommandError {
