@@ -296,14 +296,14 @@ fn the_libraries_use_nothing_that_only_the_feature_cli_brings() {
     for (package, gated) in [
         ("client", &["cli", "bin", "main.rs"][..]),
         ("client-lib", &["etcd.rs"][..]),
-        ("config", &["program/command_line.rs"][..]),
+        ("config", &["program/command_line.rs", "program/when.rs"][..]),
     ] {
         let manifest = fs::read_to_string(root().join(package).join("Cargo.toml")).unwrap();
         let optional = manifest.lines().filter(|line| line.contains("optional = true"));
         let mut names: Vec<String> =
             optional.map(|line| line.split(' ').next().unwrap().replace('-', "_")).collect();
         assert!(!names.is_empty(), "{package} has no optional dependencies");
-        names.extend(["cli", "command_line"].map(str::to_owned));
+        names.extend(["cli", "command_line", "when"].map(str::to_owned));
         for source in sources.iter().filter(|source| !source.is_test) {
             let Some(file) = source.path.strip_prefix(&format!("{package}/src/")) else { continue };
             if gated.iter().any(|gated| is_in(file, gated)) {

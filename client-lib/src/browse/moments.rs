@@ -54,9 +54,9 @@ impl Browser {
     /// If the ledger has not reached the moment, or the replicas no longer have its blocks.
     pub async fn locate(&mut self, moment: Moment) -> Result<Located, BrowseError> {
         let height = match moment {
-            Moment::Now => self.present_height().await?,
             Moment::After(height) => height,
             Moment::Before(time) => return self.locate_time(time).await,
+            Moment::Now | _ => self.present_height().await?,
         };
         Ok(Located { height, time: self.time_of(height).await?, next_time: None })
     }

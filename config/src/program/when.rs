@@ -1,7 +1,7 @@
 //! Dates, times and blocks, as users write them.
 
 use super::terminal::in_quotes;
-use crate::{ConfigError, date};
+use crate::date;
 use conclave_consensus::common::types::{Sequence, Timestamp};
 use conclave_consensus::execution::past::Moment;
 use jiff::civil::{Date, DateTime};
@@ -13,6 +13,7 @@ const SPELLINGS: &str =
 
 /// A day, a time or a block. Each is a span that has a start and an end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(hidden)]
 pub enum When {
     /// The present, or the end of an archive.
     Now,
@@ -62,7 +63,7 @@ impl When {
     ///
     /// # Errors
     /// If the zone's clocks skip or repeat that time, or it is too far away.
-    pub fn end(self, zone: &Zone) -> Result<Moment, ConfigError> {
+    pub fn end(self, zone: &Zone) -> Result<Moment, String> {
         Ok(match self {
             Self::Now => Moment::Now,
             Self::Block(height) => Moment::After(height),
@@ -78,7 +79,7 @@ impl When {
     ///
     /// # Errors
     /// As [`Self::end`].
-    pub fn start(self, zone: &Zone) -> Result<Moment, ConfigError> {
+    pub fn start(self, zone: &Zone) -> Result<Moment, String> {
         Ok(match self {
             Self::Now => Moment::Now,
             Self::Block(height) => Moment::After(height.minus(1)),
@@ -140,7 +141,7 @@ impl Zone {
         }
     }
 
-    fn instant(&self, time: DateTime) -> Result<jiff::Timestamp, ConfigError> {
+    fn instant(&self, time: DateTime) -> Result<jiff::Timestamp, String> {
         let (found, name) =
             (self.0.to_ambiguous_timestamp(time), self.0.iana_name().unwrap_or("UTC"));
         let spelled = |offset: jiff::tz::Offset| {
@@ -153,14 +154,14 @@ impl Zone {
             AmbiguousOffset::Unambiguous { .. } => {
                 found.unambiguous().map_err(|_| out_of_range(When::Local(time)))
             }
-            AmbiguousOffset::Gap { .. } => Err(ConfigError::Option(format!(
-                "{time} does not occur in {name}, whose clocks skip it"
-            ))),
-            AmbiguousOffset::Fold { before, after } => Err(ConfigError::Option(format!(
+            AmbiguousOffset::Gap { .. } => {
+                Err(format!("{time} does not occur in {name}, whose clocks skip it"))
+            }
+            AmbiguousOffset::Fold { before, after } => Err(format!(
                 "{time} occurs twice in {name}; write {} or {}",
                 spelled(before),
                 spelled(after)
-            ))),
+            )),
         }
     }
 }
@@ -173,8 +174,8 @@ fn before(millisecond: i64) -> Moment {
     Moment::Before(Timestamp(millisecond.try_into().unwrap_or(0)))
 }
 
-fn out_of_range(when: When) -> ConfigError {
-    ConfigError::Option(format!("{when} is too far away; `now` stands for the present"))
+fn out_of_range(when: When) -> String {
+    format!("{when} is too far away; `now` stands for the present")
 }
 
 /// The advice for a day in another country's spelling.
@@ -221,8 +222,7 @@ mod tests {
         };
         let span = When::parse(text).and_then(|when| {
             let zone = Zone::parse(zone)?;
-            let [start, end] = [when.start(&zone), when.end(&zone)]
-                .map(|it| it.map(shown).map_err(|it| it.to_string()));
+            let [start, end] = [when.start(&zone), when.end(&zone)].map(|it| it.map(shown));
             Ok(format!("{} {}", start?, end?))
         });
         span.unwrap_or_else(|why| why)

@@ -43,7 +43,7 @@ impl<'a> Historian<'a> {
         let words = match since {
             Some(Moment::After(height)) => format!("block:{}", height.next()),
             Some(Moment::Before(time)) => conclave_config::date(time),
-            Some(Moment::Now) => "now".to_owned(),
+            Some(_) => "now".to_owned(),
             None => "block:1".to_owned(),
         };
         let mut browser = Browser::open(&source.client).await?;

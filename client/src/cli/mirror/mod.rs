@@ -149,7 +149,7 @@ impl Mirror {
         let claim = Claim::take(connection::open(settings).await?, name, source).await?;
         if self.history {
             let since = self.since.map(|it| it.start(&self.zone.clone().unwrap_or_default()));
-            let since = since.transpose().map_err(|it| Error::Fatal(it.into()))?;
+            let since = since.transpose().map_err(|it| Error::Fatal(Failure::invalid(it)))?;
             let mut historian = Historian::new(
                 source,
                 HistoryTable::open(claim, source).await?,

@@ -92,7 +92,8 @@ impl Reader {
             Failure::invalid(format!("the period ends at {until}, before it begins at {since}"))
         };
         if let Some(since) = since {
-            let is_reversed = match (since.start(&self.zone)?, until.end(&self.zone)?) {
+            let start = since.start(&self.zone).map_err(Failure::invalid)?;
+            let is_reversed = match (start, until.end(&self.zone).map_err(Failure::invalid)?) {
                 (Moment::Before(start), Moment::Before(end)) => start >= end,
                 (Moment::After(start), Moment::After(end)) => start >= end,
                 _ => false,
@@ -101,7 +102,12 @@ impl Reader {
                 return Err(reversed(since));
             }
         }
-        let before = match since.map(|it| it.start(&self.zone)).transpose()?.zip(since) {
+        let before = match since
+            .map(|it| it.start(&self.zone))
+            .transpose()
+            .map_err(Failure::invalid)?
+            .zip(since)
+        {
             None => Sequence(0),
             // That block may be pruned.
             Some((Moment::After(height), _)) => height,
@@ -125,7 +131,7 @@ impl Reader {
             when.to_string()
         };
         let Located { height, next_time, .. } =
-            self.locate(when.end(&self.zone)?, edge.clone()).await?;
+            self.locate(when.end(&self.zone).map_err(Failure::invalid)?, edge.clone()).await?;
         match next_time.filter(|_| height == Sequence(0)) {
             Some(first) => {
                 let why = format!("the ledger begins at {}, after {edge}", self.zone.show(first));
@@ -327,7 +333,7 @@ fn locate_in(archive: &mut Archive, moment: Moment) -> Result<Located, ArchiveEr
             ));
         }
         Moment::After(height) => height,
-        Moment::Now => archive.claimed_height()?.unwrap_or(archive.first_block()),
+        Moment::Now | _ => archive.claimed_height()?.unwrap_or(archive.first_block()),
     };
     Ok(Located::new(height, Some(archive.header(height)?.timestamp), None))
 }

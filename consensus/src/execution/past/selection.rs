@@ -10,6 +10,7 @@ use std::fmt;
 
 /// A point between two blocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Moment {
     /// After all writes that have been acknowledged.
     Now,

@@ -143,19 +143,14 @@ impl Replay {
     ) -> Result<Sequence, CommandError> {
         let (zone, until) =
             (self.zone.clone().unwrap_or_default(), self.until.unwrap_or(When::Now));
-        let moment = until.end(&zone)?;
+        let moment =
+            until.end(&zone).map_err(|why| CommandError::new(ExitCode::InvalidInput, why))?;
         memory.iter().try_for_each(|it| it.check_end(archive)).map_err(|it| place.fault(it))?;
         let newest = archive.newest_state().map_err(|it| place.fault(it))?;
         let newest = newest.ok_or_else(|| {
             place.error("the archive has no block yet; try again when its replica has caught up")
         })?;
         match moment {
-            Moment::Now => match self.source.last_request(archive) {
-                Ok(later) if later > newest && !self.accept_incomplete => Err(place.error(format!(
-                    "the archive ends with block {newest}, and the replica's own ledger has a request in block {later}; take that state with `conclave-node recover`, or {ACCEPT_INCOMPLETE}"
-                ))),
-                Ok(_) | Err(_) => Ok(newest),
-            },
             Moment::After(height) if height <= newest => Ok(height),
             Moment::After(height) => Err(place.error(format!(
                 "the archive ends with block {newest}, below block {height}; `now` stands for its end"
@@ -163,6 +158,12 @@ impl Replay {
             Moment::Before(time) => match archive.around(time).map_err(|it| place.fault(it))? {
                 (Some(before), _) => Ok(before.height),
                 (None, first) => Err(place.error(format!("the ledger begins at {}, after {until}", zone.show(first.timestamp)))),
+            },
+            Moment::Now | _ => match self.source.last_request(archive) {
+                Ok(later) if later > newest && !self.accept_incomplete => Err(place.error(format!(
+                    "the archive ends with block {newest}, and the replica's own ledger has a request in block {later}; take that state with `conclave-node recover`, or {ACCEPT_INCOMPLETE}"
+                ))),
+                Ok(_) | Err(_) => Ok(newest),
             },
         }
     }
