@@ -70,7 +70,7 @@ def decode(data: bytes, kinds: Kinds) -> Any:
         value = read(reader, shape)
         reader.end()
         require(_is_within_limits({name: value}), "it has too many parts")
-    except (KeyError, NotProvenError):
+    except KeyError, NotProvenError:
         return {"Undecoded": shown_bytes(data)}
     return {name: value}
 

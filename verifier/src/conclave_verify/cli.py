@@ -71,7 +71,7 @@ def _run(options: argparse.Namespace) -> Fields:
     return report.of_token(token)
 
 
-def _load(path: Path, read: Callable[[bytes], T]) -> T:
+def _load[T](path: Path, read: Callable[[bytes], T]) -> T:
     with path.open("rb") as file:
         data = file.read(FILE_BYTES_MAX + 1)
     try:

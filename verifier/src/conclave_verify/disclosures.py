@@ -77,7 +77,7 @@ def _parse(text: bytes) -> object:
     """Parse JSON, with objects as tuples of their fields. Anything else is None."""
     try:
         return _load(_without_deep_parts(text.decode()))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
 
 

@@ -28,22 +28,22 @@ class Node:
         """Tell whether this object has a field."""
         return name in self._object()
 
-    def __getitem__(self, name: str) -> "Node":
+    def __getitem__(self, name: str) -> Node:
         """Return a required field of this object."""
         require(name in self, f"{self} lacks the field `{name}`")
         return self.get(name)
 
-    def get(self, name: str, default: object = None) -> "Node":
+    def get(self, name: str, default: object = None) -> Node:
         """Return a field that may be left out."""
         return Node(self._object().get(name, default), f"{self.place}.{name}".lstrip("."))
 
-    def fields(self, *known: str) -> "Node":
+    def fields(self, *known: str) -> Node:
         """Refuse all other fields, and return this object."""
         for name in self._object():
             require(name in known, f"{self} has the unknown field {name[:40]!a}")
         return self
 
-    def items(self, most: int = FILE_BYTES_MAX) -> list["Node"]:
+    def items(self, most: int = FILE_BYTES_MAX) -> list[Node]:
         """Return the items of a list."""
         if not isinstance(self.value, list):
             raise NotProvenError(f"{self} is not a list")

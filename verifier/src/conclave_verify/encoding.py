@@ -74,11 +74,11 @@ class Reader:
         except UnicodeDecodeError:
             raise NotProvenError(self._reason) from None
 
-    def optional(self, read: Callable[["Reader"], T]) -> T | None:
+    def optional(self, read: Callable[[Reader], T]) -> T | None:
         """Read an optional value."""
         return read(self) if self.flag() else None
 
-    def listed(self, read: Callable[["Reader"], T], most: int | None = None) -> list[T]:
+    def listed(self, read: Callable[[Reader], T], most: int | None = None) -> list[T]:
         """Read a list of up to `most` items. The size of the input bounds any other list."""
         count = self.number()
         require(most is None or count <= most, self._reason)

@@ -43,7 +43,7 @@ class Proven:
         founders = self.history.chain.memberships[0].members
         return next((it for it in founders if it.key == signer.key), None)
 
-    def is_superseded_by(self, pin: "Proven") -> bool:
+    def is_superseded_by(self, pin: Proven) -> bool:
         """Tell whether a pin shows that the members have changed since they signed."""
         return self.history.is_superseded_by(pin.history)
 

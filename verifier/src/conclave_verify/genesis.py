@@ -48,7 +48,7 @@ class Genesis:
     clients: Mapping[bytes, tuple[str, str]]
 
     @staticmethod
-    def parse(data: bytes) -> "Genesis":
+    def parse(data: bytes) -> Genesis:
         """Read the content of `genesis.toml`, or raise `GenesisError`."""
         try:
             require(len(data) <= _BYTES_MAX, "the file is larger than 16 MiB")

@@ -25,7 +25,7 @@ class Header:
     next_epoch: int
 
     @staticmethod
-    def parse(node: Node) -> "Header":
+    def parse(node: Node) -> Header:
         """Read a header that is written as an object."""
         node.fields(*(field.name for field in fields(Header)))
         return Header(
@@ -41,7 +41,7 @@ class Header:
         )
 
     @staticmethod
-    def decode(node: Node) -> "Header":
+    def decode(node: Node) -> Header:
         """Read a header that is written as its encoding."""
         return Header(*_LAYOUT.unpack(node.hex(_LAYOUT.size)))
 
@@ -55,7 +55,7 @@ class Header:
         """Whether this is the last block of its epoch."""
         return self.next_epoch == self.epoch + 1
 
-    def is_child_of(self, parent: "Header") -> bool:
+    def is_child_of(self, parent: Header) -> bool:
         """Tell whether this block directly follows another."""
         return (
             self.cluster == parent.cluster
@@ -65,7 +65,7 @@ class Header:
             and self.timestamp >= parent.timestamp
         )
 
-    def can_precede(self, later: "Header") -> bool:
+    def can_precede(self, later: Header) -> bool:
         """Tell whether height, time and epoch allow this block to come before another."""
         return (
             self.height < later.height
@@ -73,7 +73,7 @@ class Header:
             and self.next_epoch <= later.epoch
         )
 
-    def fits(self, other: "Header") -> bool:
+    def fits(self, other: Header) -> bool:
         """Tell whether one ledger can have both headers, by the last two rules for pins."""
         low, high = (self, other) if self.height < other.height else (other, self)
         return low == high or (

@@ -20,7 +20,7 @@ class History:
     linked: tuple[Header, ...] = ()
     is_attested: bool = True
 
-    def agrees_with(self, other: "History") -> bool:
+    def agrees_with(self, other: History) -> bool:
         """Tell whether one ledger can have both histories."""
         roots = {it.header.height: it.state_root for it in self._checkpoints()}
         return (
@@ -31,11 +31,11 @@ class History:
             )
         )
 
-    def is_superseded_by(self, other: "History") -> bool:
+    def is_superseded_by(self, other: History) -> bool:
         """Tell whether a history that agrees with this one has a later change of members."""
         return any(it.header.height >= self.signed.height for it in other.chain.changes)
 
-    def _admits(self, other: "History") -> bool:
+    def _admits(self, other: History) -> bool:
         own = sorted(self._headers(), key=lambda it: it.height)
         for header in other._headers():
             members = self.chain.membership_after(header.height)

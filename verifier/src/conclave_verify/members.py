@@ -24,7 +24,7 @@ class Member:
     client_address: str
 
     @staticmethod
-    def parse(node: Node) -> "Member":
+    def parse(node: Node) -> Member:
         """Read a member of a receipt."""
         node.fields("id", "organization", "key", "address", "client_address")
         return Member(

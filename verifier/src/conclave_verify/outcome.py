@@ -21,7 +21,7 @@ class Outcome:
     refusal: str | None
 
     @staticmethod
-    def decode(result: bytes) -> "Outcome":
+    def decode(result: bytes) -> Outcome:
         """Decode a result, or raise `NotProvenError`."""
         reader = Reader(result, "its result")
         kind = reader.variant("executed", "opened", "duplicate", "refused")

@@ -32,7 +32,7 @@ def check_reading(file: Node, derived: Reading, *, may_show_characters: bool = F
         is_same = lines == expected or (
             may_show_characters
             and len(lines) == len(expected)
-            and all(map(_shows_characters_of, lines, expected))
+            and all(map(_shows_characters_of, lines, expected, strict=False))
         )
         require(is_same, f"the words of {reading[name]} are not those of what was signed")
 

@@ -15,7 +15,7 @@ _EXACT_MAX = 2**53 - 1
 class OneOf:
     """An enum. The shape of a variant without content is None."""
 
-    def __init__(self, **variants: "Shape | None") -> None:
+    def __init__(self, **variants: Shape | None) -> None:
         """Take the variants in the order of their numbers."""
         self.variants = variants
 
@@ -24,22 +24,22 @@ class OneOf:
 class Maybe:
     """An optional value."""
 
-    shape: "Shape"
+    shape: Shape
 
 
 @dataclass(frozen=True)
 class Map:
     """A list of keys with their values."""
 
-    key: "Shape"
-    value: "Shape"
+    key: Shape
+    value: Shape
 
 
 @dataclass(frozen=True)
 class Nested:
     """A transaction, which may contain itself."""
 
-    shape: Callable[[], "Shape"]
+    shape: Callable[[], Shape]
 
 
 Shape = (

@@ -49,8 +49,8 @@ class Found:
 class Branches:
     """The two lists of operations of a transaction."""
 
-    then: list["Operation"]
-    otherwise: list["Operation"]
+    then: list[Operation]
+    otherwise: list[Operation]
 
 
 @dataclass(frozen=True)
@@ -58,7 +58,7 @@ class BranchResults:
     """The results of a transaction."""
 
     succeeded: bool
-    results: list["Result"]
+    results: list[Result]
 
 
 Operation = Range | Put | Branches | None
@@ -79,7 +79,7 @@ class StoreCall:
     removed: list[bytes]
 
     @staticmethod
-    def decode(request: Request) -> "StoreCall":
+    def decode(request: Request) -> StoreCall:
         """Decode a request, or raise `NotProvenError` if it is anything else."""
         reason = "it is not the receipt of a call that took a lock"
         require(request.tag == Tag.STORE_CALL, reason)
