@@ -1,6 +1,6 @@
 module conclave/conformance/oldgo
 
-go 1.26
+go 1.27
 
 require go.etcd.io/etcd/client/v3 v3.5.0
 
