@@ -28,7 +28,8 @@ SHIPPED := conclave conclave-node conclave-demo conclave-traitor
 # These provide RocksDB, and tell the cargo commands of a recipe where it is.
 ROCKSDB := rocksdb=$$(.ci/rocksdb); eval "$$rocksdb"
 SHIPPED_ROCKSDB := rocksdb=$$(.ci/rocksdb shipped $(ARCH)); eval "$$rocksdb"
-AS_SHIPPED := --profile production --locked --workspace --features jemalloc
+# The Rust for another processor may come from conda-forge, see .ci/tools.
+AS_SHIPPED := --profile production --locked --workspace --features jemalloc $(if $(filter $(ARCH),$(shell uname -m)),,--ignore-rust-version)
 # Options for `conclave demo`, as in `make demo DEMO=--fast`.
 DEMO ?=
 # How long `make fuzz` runs, and its options, as in `make fuzz FOR=10m FUZZ='--only receipt'`.
@@ -113,7 +114,7 @@ advisories:
 test-containers: $(if $(PROGRAMS),,build)
 	exec tests/containers/run "$(or $(PROGRAMS),$(BIN))" $(if $(CONTEXT),--on "$(CONTEXT)" "$(IMAGE)") $(SUITES)
 
-## test-platforms: the packages for old Linux, arm64 under qemu, Windows under Wine, macOS as far as it compiles, the oldest Rust
+## test-platforms: the packages for old Linux, arm64 under qemu, Windows under Wine, macOS as far as it compiles, a module's oldest Rust
 test-platforms:
 	exec tests/platforms/run $(PLATFORMS)
 

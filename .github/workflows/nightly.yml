@@ -14,7 +14,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 300
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init --sysctl net.ipv6.conf.all.disable_ipv6=0
     strategy:
       fail-fast: false
@@ -33,6 +33,10 @@ jobs:
         with:
           # `make test-long` compares the libraries with those of the last release.
           fetch-depth: 0
+      - uses: actions/setup-python@v6
+        with: { python-version: "3.15" }
+      - uses: actions/setup-node@v6
+        with: { node-version: 26 }
       # It also builds CometBFT.
       - uses: actions/setup-go@v5
         with:

@@ -49,3 +49,7 @@ pub fn batch(key: &SecretKey, count: u64, bytes: usize) -> Batch {
     let requests = (1..=count).map(|n| Arc::new(request(key, n, bytes))).collect();
     Batch::new(Timestamp(1_700_000_000_000), false, None, requests)
 }
+
+// Only the benchmarks use it. As a dev-dependency it would give other crates more features in `cargo test` than in `cargo build`,
+// which would compile them twice.
+use criterion as _;

@@ -199,7 +199,12 @@ fn utf16_without_mark(start: &[u8]) -> Option<&'static Encoding> {
         return None;
     }
     let count = |low: usize| {
-        start.chunks_exact(2).filter(|unit| separates(&unit[low]) && unit[1 - low] == 0).count()
+        start
+            .as_chunks::<2>()
+            .0
+            .iter()
+            .filter(|unit| separates(&unit[low]) && unit[1 - low] == 0)
+            .count()
     };
     match (count(0).cmp(&count(1)), start) {
         (Ordering::Greater, _) | (Ordering::Equal, [1..=255, 0, 1..=255, 0, ..]) => Some(UTF_16LE),

@@ -36,6 +36,10 @@ impl<const WIDTH: usize> Multiples<WIDTH> {
         // The terms are copied before any is added, so that their cache misses overlap.
         let (mut terms, mut negatives) = (Vec::with_capacity(Self::PLACES), 0u128);
         let mut carry = 0;
+        #[expect(
+            clippy::chunks_exact_to_as_chunks,
+            reason = "the size depends on a generic parameter"
+        )]
         for (place, multiples) in self.0.chunks_exact(Self::DIGIT_MAX).enumerate() {
             let digit = Self::digit(scalar, place) + carry;
             let is_negative = digit > Self::DIGIT_MAX;

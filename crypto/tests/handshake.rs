@@ -135,7 +135,7 @@ async fn a_client_that_shows_a_members_key_but_signs_with_its_own_is_refused() {
 #[tokio::test]
 async fn a_server_that_shows_the_expected_key_but_signs_with_its_own_is_refused() {
     let (me, expected) = (key(2), key(1).public());
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = conclave_crypto::quic::tls::provider();
     let resolver = AlwaysResolvesServerRawPublicKeys::new(pretend(expected, &key(3)));
     let mut config = rustls::ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
@@ -302,7 +302,7 @@ fn pretend(shown: PublicKey, signer: &SecretKey) -> Arc<CertifiedKey> {
 
 /// A client that believes every server and shows any identity.
 fn hostile_client(identity: Option<Arc<CertifiedKey>>) -> quinn::ClientConfig {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = conclave_crypto::quic::tls::provider();
     let builder = rustls::ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
         .unwrap()

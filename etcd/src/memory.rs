@@ -61,8 +61,7 @@ impl Reservation {
             let mib = most >> 20;
             let sentence = format!("the response is larger than {mib} MiB; read it with a limit");
             own(Code::ResourceExhausted, sentence)
-        } else if self.all.held.fetch_update(Ordering::Relaxed, Ordering::Relaxed, resized).is_err()
-        {
+        } else if self.all.held.try_update(Ordering::Relaxed, Ordering::Relaxed, resized).is_err() {
             TOO_MANY_REQUESTS.into()
         } else {
             self.bytes.store(bytes, Ordering::Relaxed);

@@ -19,7 +19,7 @@ use x509_cert::ext::pkix::SubjectAltName;
 use x509_cert::ext::pkix::name::GeneralName;
 
 use crate::log::is_news;
-use crate::revocation::{ForeignRevocations, Revocations};
+use crate::revocation::{ForeignRevocations, Revocations, provider};
 
 /// The longest that a stranger holds a connection.
 const HANDSHAKE_TIME: Duration = Duration::from_secs(10);
@@ -71,7 +71,7 @@ impl Tls {
         let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| TlsError::Key)?;
         let authorities = certificates(authorities).ok_or(TlsError::Authorities)?;
         let clients = verifier(&authorities).ok_or(TlsError::Authorities)?;
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = provider();
         let mut config = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&rustls::version::TLS13])
             .and_then(|config| {
@@ -225,7 +225,7 @@ fn verifier<'a>(
 ) -> Option<Arc<dyn ClientCertVerifier>> {
     let mut roots = RootCertStore::empty();
     authorities.into_iter().try_for_each(|it| roots.add(it.clone())).ok()?;
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = provider();
     WebPkiClientVerifier::builder_with_provider(roots.into(), provider).build().ok()
 }
 

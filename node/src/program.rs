@@ -127,7 +127,6 @@ pub fn command_line() -> clap::Command {
 /// Is the whole program `conclave-node` with these applications: runs the command that the process was started with.
 ///
 /// This function is not generic, so a program that calls it compiles nothing of the node again.
-#[must_use]
 pub fn main(applications: Applications) -> std::process::ExitCode {
     if let Err(reason) = machine::install(applications) {
         process::abort(&reason, ExitCode::Error);

@@ -263,8 +263,8 @@ fn a_genesis_that_differs_between_nodes_is_refused() {
     node(&["init", "--genesis", &genesis, "--key", &key, "--home", &at, "--http-address", &http])
         .succeeds();
     cluster.start_all();
-    for index in 0..3 {
-        conclave_tests::wait::until("three to be ready", || cluster.nodes[index].ready());
+    for node in &cluster.nodes[..3] {
+        conclave_tests::wait::until("three to be ready", || node.ready());
     }
     cluster.conclave(0, &["put", "k", "v"]).succeeds();
     conclave_tests::wait::until("the refusal to be logged", || {

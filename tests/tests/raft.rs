@@ -250,8 +250,8 @@ fn a_replica_catches_up_on_entries_that_the_leader_has_truncated() {
 fn a_replica_that_lacks_too_many_blocks_is_given_the_state() {
     let setup = Setup::raft().limit("checkpoint_interval", 8).limit("window", 16);
     let mut cluster = Cluster::generate(&setup);
-    for running in 0..2 {
-        cluster.nodes[running].start();
+    for running in &mut cluster.nodes[..2] {
+        running.start();
     }
     wait::until("two of three to work", || cluster.nodes[0].ready());
     let load = Workload::start(cluster.client_home(0), "load", 4);

@@ -28,12 +28,14 @@ impl Verifier {
         if !roots.is_empty() && std::env::var_os("SSL_CERT_DIR").is_some() {
             roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
         }
-        let chains = WebPkiServerVerifier::builder(roots.into()).build();
+        let chains = WebPkiServerVerifier::builder_with_provider(roots.into(), provider()).build();
         Ok(Self { named, chains: chains.map_err(|_| unusable("has no certificate in PEM"))? })
     }
 
     pub(super) fn into_config(self) -> ClientConfig {
-        let builder = ClientConfig::builder().dangerous();
+        let builder =
+            ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
+        let builder = builder.expect("ring supports the default versions").dangerous();
         builder.with_custom_certificate_verifier(Arc::new(self)).with_no_client_auth()
     }
 }
@@ -88,4 +90,13 @@ fn lacks_authority(error: &CertificateError) -> bool {
         return matches!(other.0.downcast_ref(), Some(webpki::Error::CaUsedAsEndEntity));
     }
     matches!(error, CertificateError::UnknownIssuer)
+}
+
+/// The cryptography of TLS.
+#[expect(
+    deprecated,
+    reason = "ring has no post-quantum key exchange, but it is the one provider that deny.toml allows"
+)]
+pub(super) fn provider() -> Arc<rustls::crypto::CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
 }

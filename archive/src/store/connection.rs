@@ -12,6 +12,7 @@ use object_store::client::{
 };
 use object_store::{ClientConfigKey, ClientOptions};
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 const CONNECT_MAX: Duration = Duration::from_secs(10);
@@ -31,7 +32,7 @@ pub(super) struct Connector {
 impl Connector {
     pub(super) fn new(settings: &Settings, silence_max: Option<Duration>) -> Result<Self, String> {
         // It fails only if a provider is installed already.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        let _ = Arc::unwrap_or_clone(super::certificates::provider()).install_default();
         let mut builder = reqwest::Client::builder()
             .user_agent("conclave")
             .http1_only()

@@ -202,7 +202,6 @@ fn a_value_that_the_library_refuses_is_named() {
 
 #[test]
 fn a_certificate_that_is_its_own_authority_counts_only_if_it_is_named_valid_and_for_the_host() {
-    let _ = rustls::crypto::ring::default_provider().install_default();
     let directory = tempfile::tempdir().unwrap();
     let path = |name: &str| directory.path().join(name).to_str().unwrap().to_owned();
     let openssl = |line: &str| {
@@ -218,7 +217,8 @@ fn a_certificate_that_is_its_own_authority_counts_only_if_it_is_named_valid_and_
     let write = |served: &str, variable, trusted: &str| {
         let certificate = CertificateDer::from_pem_file(path(served)).unwrap();
         let key = PrivateKeyDer::from_pem_file(path("key")).unwrap();
-        let tls = rustls::ServerConfig::builder().with_no_client_auth();
+        let tls = rustls::ServerConfig::builder_with_provider(certificates::provider());
+        let tls = tls.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
         let tls = tls.with_single_cert(vec![certificate], key).unwrap();
         let server = Server::with_tls(Some(Arc::new(tls)), accept);
         open(&format!("https://{}", server.address), &[(variable, &path(trusted))])?

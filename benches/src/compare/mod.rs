@@ -94,7 +94,6 @@ struct Arguments {
 }
 
 /// Runs the program.
-#[must_use]
 pub fn main() -> std::process::ExitCode {
     match run(&Arguments::parse()) {
         Ok(()) => ExitCode::Ok.into(),

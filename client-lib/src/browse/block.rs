@@ -89,7 +89,7 @@ impl Browser {
         });
         let first = first.await?;
         let count = first.first().map_or(0, |entry| entry.path.count);
-        let mut first = Some(first).filter(|_| from == 0);
+        let mut first = (from == 0).then_some(first);
         let (mut entries, mut next, mut bytes) = (Vec::new(), from, 0);
         let end = count.min(from.saturating_add(limit));
         while next < end && bytes <= bytes_max {

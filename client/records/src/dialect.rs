@@ -7,7 +7,7 @@ use super::record::RecordError;
 use super::sample::Sample;
 
 /// The usual separators. `|` is tried only if the header has none of them.
-const SEPARATORS: [u8; 3] = [b',', b';', b'\t'];
+const SEPARATORS: [u8; 3] = *b",;\t";
 const LAST_RESORT: u8 = b'|';
 
 /// The rows that are examined if the header alone does not tell.

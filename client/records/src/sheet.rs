@@ -216,7 +216,7 @@ impl Sheet {
         let (mut spoiled, mut are_several) = (None, false);
         for row in read_back(&mut self.pushed)? {
             let (row, crowded_out) = (row?, self.columns.crowded_out);
-            let (key, value) = (&row[2], Some(&row[1]).filter(|_| row[0][0] == 1));
+            let (key, value) = (&row[2], (row[0][0] == 1).then_some(&row[1]));
             let flaw = str::from_utf8(&row[3]).ok().filter(|it| !it.is_empty());
             let last = row.iter().skip(4).map(text).collect();
             self.lay_out((key, value), row[0][1] == 1, flaw, last)?;

@@ -96,7 +96,7 @@ pub fn server_config(
     allowed: Arc<dyn Fn(&PublicKey) -> bool + Send + Sync>,
     alpn: impl Into<Alpn>,
 ) -> Result<quinn::ServerConfig, TlsError> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = provider();
     let resolver = AlwaysResolvesServerRawPublicKeys::new(certified(key)?);
     let verifier = AllowedClients { allowed, provider: Arc::clone(&provider) };
     let mut config = rustls::ServerConfig::builder_with_provider(provider)
@@ -139,7 +139,7 @@ fn connecting_config(
     expected: Option<PublicKey>,
     alpn: impl Into<Alpn>,
 ) -> Result<quinn::ClientConfig, TlsError> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = provider();
     let resolver = AlwaysResolvesClientRawPublicKeys::new(certified(key)?);
     let verifier = PinnedServer { expected, provider: Arc::clone(&provider) };
     let mut config = rustls::ClientConfig::builder_with_provider(provider)
@@ -320,4 +320,14 @@ fn verify_handshake(
         signed,
         &provider.signature_verification_algorithms,
     )
+}
+
+/// The cryptography of TLS.
+#[must_use]
+#[expect(
+    deprecated,
+    reason = "ring has no post-quantum key exchange, but it is the one provider that deny.toml allows"
+)]
+pub fn provider() -> Arc<CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
 }

@@ -116,7 +116,11 @@ impl Layout {
         match self {
             Self::Plain => Cow::Borrowed(sectors),
             Self::Stamped => {
-                let parts = sectors.chunks_exact(SECTOR_BYTES).map(|it| &it[..self.sector_holds()]);
+                let parts = sectors
+                    .as_chunks::<SECTOR_BYTES>()
+                    .0
+                    .iter()
+                    .map(|it| &it[..self.sector_holds()]);
                 Cow::Owned(parts.collect::<Vec<_>>().concat())
             }
         }

@@ -47,11 +47,11 @@ impl Trace {
     pub fn bytes(&mut self, bytes: &[u8]) {
         self.events += 1;
         self.fold(bytes.len() as u64);
-        let chunks = bytes.chunks_exact(8);
+        let (chunks, rest) = bytes.as_chunks();
         let mut last = [0; 8];
-        last[..chunks.remainder().len()].copy_from_slice(chunks.remainder());
+        last[..rest.len()].copy_from_slice(rest);
         for chunk in chunks {
-            self.fold(u64::from_le_bytes(chunk.try_into().expect("chunks of eight")));
+            self.fold(u64::from_le_bytes(*chunk));
         }
         self.fold(u64::from_le_bytes(last));
     }

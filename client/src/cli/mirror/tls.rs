@@ -2,9 +2,7 @@
 
 use conclave_config::bounded;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{
-    WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature,
-};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{
     CertificateDer, CertificateRevocationListDer, PrivateKeyDer, ServerName,
@@ -36,7 +34,7 @@ struct Verifier {
 }
 
 pub(super) fn configure(settings: &Settings) -> Result<ClientConfig, String> {
-    let provider = Arc::new(ring::default_provider());
+    let provider = conclave_crypto::quic::tls::provider();
     let verifier = Verifier::new(settings, provider.signature_verification_algorithms)?;
     let (least, most) =
         (settings.get("ssl_min_protocol_version"), settings.get("ssl_max_protocol_version"));

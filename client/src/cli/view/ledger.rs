@@ -273,7 +273,7 @@ fn change_json(change: &Change, before: Option<&Change>) -> Value {
 fn value_of(change: &Change) -> Option<&Vec<u8>> {
     match &change.change {
         KeyChange::Put { value, .. } => {
-            Some(value).filter(|_| change.protection != Protection::Unreadable)
+            (change.protection != Protection::Unreadable).then_some(value)
         }
         KeyChange::Delete => None,
     }

@@ -81,10 +81,7 @@ impl Raft {
             logs.push((journal.log()?, journal));
         }
         let latest = logs.into_iter().enumerate().max_by_key(|(_, (log, _))| {
-            (
-                log.last().term,
-                Some(log.last().index).filter(|_| !mistake!("raft-shorter-log-adopted")),
-            )
+            (log.last().term, (!mistake!("raft-shorter-log-adopted")).then_some(log.last().index))
         });
         let (source, (log, mut journal)) = latest.ok_or(RecoverError::Missing)?;
         let voters =

@@ -87,8 +87,8 @@ impl Tendermint {
             Some(self.height.tally.get(id, round, kind)?.statement.digest)
         });
         let Some(digest) = common.filter(|digest| *digest != Statement::NIL) else {
-            return Some(Statement::NIL)
-                .filter(|_| common.is_some() || !mistake!("split-votes-not-echoed"));
+            return (common.is_some() || !mistake!("split-votes-not-echoed"))
+                .then_some(Statement::NIL);
         };
         if let Some(batch) = self.height.batch(&digest) {
             reached!("a vote for a batch is echoed");

@@ -133,7 +133,7 @@ impl Inner {
     #[must_use]
     pub fn hash(&self) -> Digest {
         let mut bytes = [0; 16 * 40];
-        for (child, slot) in self.children.iter().zip(bytes.chunks_exact_mut(40)) {
+        for (child, slot) in self.children.iter().zip(bytes.as_chunks_mut::<40>().0) {
             if let Some(child) = child {
                 slot[..8].copy_from_slice(&child.count.to_le_bytes());
                 slot[8..].copy_from_slice(child.hash.as_bytes());

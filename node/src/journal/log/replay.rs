@@ -174,7 +174,8 @@ impl<'a> Scan<'a> {
     /// The runs of neighbouring sectors that have the stamp of this write: the position of each, and its bytes without the stamps.
     fn stamped(&self, number: u64) -> Vec<(usize, Vec<u8>)> {
         let mut runs: Vec<Range<usize>> = Vec::new();
-        let sectors = self.image.bytes.chunks_exact(SECTOR_BYTES).zip((0..).step_by(SECTOR_BYTES));
+        let sectors =
+            self.image.bytes.as_chunks::<SECTOR_BYTES>().0.iter().zip((0..).step_by(SECTOR_BYTES));
         for (sector, start) in sectors.skip(HEADER_BYTES as usize / SECTOR_BYTES) {
             if self.format.layout == Layout::Stamped && sector.ends_with(&number.to_le_bytes()) {
                 let run = runs.pop_if(|run| run.end == start);

@@ -69,7 +69,7 @@ impl Get {
                     }
                     Format::Json | Format::Table => {}
                 }
-                single = Some(line).filter(|_| !is_range);
+                single = (!is_range).then_some(line);
             }
         }
         // A script must not take an envelope for the value.
