@@ -2,6 +2,7 @@
 
 use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use std::fmt;
+use unicode_normalization::char::is_combining_mark;
 
 /// A list or an object stays on one line if it has at most so many bytes there.
 const LINE_MAX: usize = 80;
@@ -61,7 +62,7 @@ fn escape(characters: impl Iterator<Item = char>, stays: impl Fn(char) -> bool, 
         } else if is_plain || stays(character) {
             marks_left = if character.is_alphabetic() { MARKS_MAX } else { 0 };
             out.push(character);
-        } else if marks_left > 0 && is_mark(character) {
+        } else if marks_left > 0 && is_combining_mark(character) {
             marks_left -= 1;
             out.push(character);
         } else {
@@ -79,11 +80,6 @@ fn is_blank(character: char) -> bool {
         '\u{115f}' | '\u{1160}' | '\u{3164}' | '\u{ffa0}' | '\u{2800}' | '\u{34f}' | '\u{17b4}' | '\u{17b5}'
             | '\u{180b}'..='\u{180f}' | '\u{fe00}'..='\u{fe0f}' | '\u{e0100}'..='\u{e01ef}'
     )
-}
-
-/// The standard library escapes a combining mark at the start of a text only, and any other unprintable character everywhere.
-fn is_mark(character: char) -> bool {
-    format!("a{character}").escape_debug().count() == 2
 }
 
 impl Node {
