@@ -58,6 +58,7 @@ impl Draw<'_> {
             5 => Inquiry::CheckEvents(self.deploy()),
             6 => Inquiry::Recovery,
             7 => Inquiry::KeyedCall { application, key: json },
+            8 => Inquiry::NativeForms(application, self.pick(&[1, 2, 99])),
             _ => Inquiry::DryRun { application, input, json, time },
         }
     }

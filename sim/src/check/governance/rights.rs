@@ -58,7 +58,10 @@ impl Governance {
         let Found::State(state) = found else { return Ok(()) };
         let holder = self.holder(&sender).ok_or("a revoked or unknown key gets advice")?;
         let is_authorized = match inquiry {
-            Inquiry::Forms(_) | Inquiry::Explain(..) | Inquiry::Recovery => true,
+            Inquiry::Forms(_)
+            | Inquiry::NativeForms(..)
+            | Inquiry::Explain(..)
+            | Inquiry::Recovery => true,
             Inquiry::Query { .. }
             | Inquiry::KeyedCall { .. }
             | Inquiry::DryRun { input: Input::Query, .. } => holder == Holder::Client,
@@ -75,6 +78,7 @@ impl Governance {
                 if matches!(
                     inquiry,
                     Inquiry::Forms(_)
+                        | Inquiry::NativeForms(..)
                         | Inquiry::Explain(..)
                         | Inquiry::Rehearse(_)
                         | Inquiry::Rows { .. }
