@@ -28,8 +28,7 @@ SHIPPED := conclave conclave-node conclave-demo conclave-traitor
 # These provide RocksDB, and tell the cargo commands of a recipe where it is.
 ROCKSDB := rocksdb=$$(.ci/rocksdb); eval "$$rocksdb"
 SHIPPED_ROCKSDB := rocksdb=$$(.ci/rocksdb shipped $(ARCH)); eval "$$rocksdb"
-# The Rust for another processor may come from conda-forge, see .ci/tools.
-AS_SHIPPED := --profile production --locked --workspace --features jemalloc $(if $(filter $(ARCH),$(shell uname -m)),,--ignore-rust-version)
+AS_SHIPPED := --profile production --locked --workspace --features jemalloc
 # Options for `conclave demo`, as in `make demo DEMO=--fast`.
 DEMO ?=
 # How long `make fuzz` runs, and its options, as in `make fuzz FOR=10m FUZZ='--only receipt'`.
