@@ -20,7 +20,7 @@ use std::time::{Duration, UNIX_EPOCH};
 const BOOKMARK_BYTES_MAX: usize = 256 << 20;
 
 const FIRST_CHECK: &str = "none, so this one cannot know whether the oldest or newest blocks are missing, or forged by former members; \
-    look at the first block and the time, and unless the protocol is raft give --pin with a recent receipt";
+    look at the first block and the time, and give --pin with a recent receipt if the cluster has receipts";
 
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct Verify {
