@@ -51,7 +51,9 @@ func TestStreams(t *testing.T) {
 		return kill
 	}
 	kill := start()
-	library := fmt.Sprintf(`"use strict"; const { EventSource } = require(%q);`, cluster.Installed("generated/node_modules/eventsource"))
+	// The package does not keep Node.js alive while it waits to reconnect. A server of the user's would, and here a timer does.
+	library := fmt.Sprintf(`"use strict"; const { EventSource } = require("node:module").createRequire(%q)("eventsource"); setInterval(() => {}, 1000);`,
+		cluster.Installed("generated/package.json"))
 	programs := []*cluster.Process{
 		cluster.Spawn(t, "node", "-e", library+script),
 		cluster.Spawn(t, "chromium", "--headless", "--no-sandbox", "--no-proxy-server", "--disable-background-networking",
