@@ -302,7 +302,13 @@ fn pretend(shown: PublicKey, signer: &SecretKey) -> Arc<CertifiedKey> {
 
 /// A client that believes every server and shows any identity.
 fn hostile_client(identity: Option<Arc<CertifiedKey>>) -> quinn::ClientConfig {
-    let provider = conclave_crypto::quic::tls::provider();
+    client_with(conclave_crypto::quic::tls::provider(), identity)
+}
+
+fn client_with(
+    provider: Arc<rustls::crypto::CryptoProvider>,
+    identity: Option<Arc<CertifiedKey>>,
+) -> quinn::ClientConfig {
     let builder = rustls::ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
         .unwrap()
@@ -358,5 +364,17 @@ impl rustls::client::danger::ServerCertVerifier for Gullible {
 
     fn requires_raw_public_keys(&self) -> bool {
         true
+    }
+}
+
+#[tokio::test]
+async fn a_server_exchanges_keys_by_x25519_alone_and_so_demands_no_slower_group() {
+    use rustls::crypto::ring::kx_group::{SECP384R1, X25519};
+    let member = key(2).public();
+    for (group, is_accepted) in [(X25519, true), (SECP384R1, false)] {
+        let mut provider = Arc::unwrap_or_clone(conclave_crypto::quic::tls::provider());
+        provider.kx_groups = vec![group];
+        let client = client_with(Arc::new(provider), Some(pretend(member, &key(2))));
+        assert_eq!(attempt(&server(member), client).await.0.is_ok(), is_accepted);
     }
 }

@@ -1,6 +1,7 @@
 //! Checks a store's certificate against a file, which may have the store's authority or, as for curl, the store's own certificate.
 
 use conclave_config::archive::read_credentials;
+use conclave_crypto::quic::tls::provider;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{WebPkiServerVerifier, verify_server_name};
 use rustls::pki_types::pem::PemObject as _;
@@ -90,13 +91,4 @@ fn lacks_authority(error: &CertificateError) -> bool {
         return matches!(other.0.downcast_ref(), Some(webpki::Error::CaUsedAsEndEntity));
     }
     matches!(error, CertificateError::UnknownIssuer)
-}
-
-/// The cryptography of TLS.
-#[expect(
-    deprecated,
-    reason = "ring has no post-quantum key exchange, but it is the one provider that deny.toml allows"
-)]
-pub(super) fn provider() -> Arc<rustls::crypto::CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
 }

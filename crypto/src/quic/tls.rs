@@ -96,7 +96,7 @@ pub fn server_config(
     allowed: Arc<dyn Fn(&PublicKey) -> bool + Send + Sync>,
     alpn: impl Into<Alpn>,
 ) -> Result<quinn::ServerConfig, TlsError> {
-    let provider = provider();
+    let provider = x25519_provider();
     let resolver = AlwaysResolvesServerRawPublicKeys::new(certified(key)?);
     let verifier = AllowedClients { allowed, provider: Arc::clone(&provider) };
     let mut config = rustls::ServerConfig::builder_with_provider(provider)
@@ -139,7 +139,7 @@ fn connecting_config(
     expected: Option<PublicKey>,
     alpn: impl Into<Alpn>,
 ) -> Result<quinn::ClientConfig, TlsError> {
-    let provider = provider();
+    let provider = x25519_provider();
     let resolver = AlwaysResolvesClientRawPublicKeys::new(certified(key)?);
     let verifier = PinnedServer { expected, provider: Arc::clone(&provider) };
     let mut config = rustls::ClientConfig::builder_with_provider(provider)
@@ -322,12 +322,23 @@ fn verify_handshake(
     )
 }
 
-/// The cryptography of TLS.
+/// Every release has X25519, whose curve is also that of the members' keys. A server that knew P-384 too would demand it, which adds a
+/// round trip and makes a lone write a quarter slower.
+fn x25519_provider() -> Arc<CryptoProvider> {
+    let mut provider = Arc::unwrap_or_clone(provider());
+    provider.kx_groups.retain(|it| it.name() == rustls::NamedGroup::X25519);
+    Arc::new(provider)
+}
+
+/// The cryptography of TLS, with all key exchanges that other programs may need.
 #[must_use]
 #[expect(
     deprecated,
     reason = "ring has no post-quantum key exchange, but it is the one provider that deny.toml allows"
 )]
 pub fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
+    use rustls::crypto::ring::{default_provider, kx_group};
+    // The default begins with P-384, which adds milliseconds to a handshake, and a round trip if the other side begins with X25519.
+    let kx_groups = vec![kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1];
+    Arc::new(CryptoProvider { kx_groups, ..default_provider() })
 }
