@@ -30,9 +30,6 @@ jobs:
       SIM: hunt --for 1h --protocol ${{ matrix.protocol }} --from ${{ github.run_number }}000000
     steps:
       - uses: actions/checkout@v4
-        with:
-          # `make test-long` compares the libraries with those of the last release.
-          fetch-depth: 0
       - uses: actions/setup-python@v6
         with: { python-version: "3.15" }
       - uses: actions/setup-node@v6

@@ -5,8 +5,6 @@
 
 #[path = "tidy/circles.rs"]
 mod circles;
-#[path = "tidy/exhaustive.rs"]
-mod exhaustive;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
