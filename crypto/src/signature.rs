@@ -44,7 +44,10 @@ pub fn signing_prefix(cluster: &Digest, epoch: u64, kind: u8, room: usize) -> Ve
 
 /// A signature covers the cluster id, so that it counts in no other cluster.
 fn signed_cluster(cluster: &Digest) -> &[u8] {
-    if mistake!("cluster-not-signed") { &[] } else { cluster.as_bytes() }
+    if mistake!("cluster-not-signed") {
+        return &[];
+    }
+    cluster.as_bytes()
 }
 
 /// A value that is signed as one kind of message.

@@ -5,6 +5,8 @@
 
 #[path = "tidy/circles.rs"]
 mod circles;
+#[path = "tidy/mistakes.rs"]
+mod mistakes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;

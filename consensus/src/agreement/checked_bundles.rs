@@ -83,12 +83,18 @@ impl BundleChecker<'_> {
 impl SignedRoot {
     /// The digest under which a verified bundle is remembered.
     fn name(&self) -> Digest {
-        let unless = |is_left_out, part| if is_left_out { &[][..] } else { part };
-        let parts = [
-            unless(mistake!("bundle-remembered-without-key"), self.client.as_ref()),
-            unless(mistake!("bundle-remembered-without-root"), self.root.as_ref()),
-            unless(mistake!("bundle-remembered-without-signature"), self.signature.as_ref()),
-        ];
-        digest("verified-bundle", &parts)
+        let (client, root, signature): (&[u8], &[u8], &[u8]) =
+            (self.client.as_ref(), self.root.as_ref(), self.signature.as_ref());
+        let name = |parts: [&[u8]; 3]| digest("verified-bundle", &parts);
+        if mistake!("bundle-remembered-without-key") {
+            return name([&[], root, signature]);
+        }
+        if mistake!("bundle-remembered-without-root") {
+            return name([client, &[], signature]);
+        }
+        if mistake!("bundle-remembered-without-signature") {
+            return name([client, root, &[]]);
+        }
+        name([client, root, signature])
     }
 }

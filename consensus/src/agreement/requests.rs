@@ -445,7 +445,10 @@ impl RequestQueue {
 /// Whether the queue drops a copy of a decided request. It keeps one that a peer forwarded, because that peer waits
 /// until the request is ordered.
 fn drops_late_copy(origin: Origin) -> bool {
-    (origin == Origin::Direct) != mistake!("late-copy-waits")
+    if mistake!("late-copy-waits") {
+        return origin != Origin::Direct;
+    }
+    origin == Origin::Direct
 }
 
 /// Whether a request goes on waiting in a new view or term. A vote to end leases does not: it may be due only to the old

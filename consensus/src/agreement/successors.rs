@@ -77,10 +77,18 @@ impl Successors {
         self.nomination.take_if(|(_, until_ms)| now_ms >= *until_ms);
         let connections = || self.voters.values().flatten();
         self.quorum_ms = quorum_ms(connections().map(|it| it.round_trip_ms), quorum);
-        // With f+1 peers, one liar could feign its distance from each leader in turn until it leads.
-        let needed = quorum - usize::from(mistake!("f-plus-one-find-a-leader-far"));
+        let needed = Self::distant_peers_needed(quorum);
         let is_distant = connections().filter(|it| it.finds_distant()).count() >= needed;
         self.distant_since_ms = is_distant.then(|| self.distant_since_ms.unwrap_or(now_ms));
+    }
+
+    /// How many peers must find a leader distant. With f+1, one liar could feign its distance from each leader in turn until
+    /// it leads.
+    fn distant_peers_needed(quorum: usize) -> usize {
+        if mistake!("f-plus-one-find-a-leader-far") {
+            return quorum - 1;
+        }
+        quorum
     }
 
     /// Treats the voters that are not heard as disconnected. The connection to a process that hangs takes longer to end.

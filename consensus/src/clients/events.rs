@@ -97,11 +97,19 @@ impl EventCursor {
         if !mistake!("event-head-unchecked") {
             self.advance(newest, newest)?;
         }
-        let start = Revision(revision.0 + 1 + u64::from(mistake!("event-watch-begins-late")));
+        let start = Self::watch_start(revision);
         Ok((
             events,
             Some(WatchOptions { start: Some(start), ..WatchOptions::prefix(self.prefix.clone()) }),
         ))
+    }
+
+    /// The revision at which a watch goes on from a page that shows this one.
+    fn watch_start(shown: Revision) -> Revision {
+        if mistake!("event-watch-begins-late") {
+            return Revision(shown.0 + 2);
+        }
+        Revision(shown.0 + 1)
     }
 
     /// Takes the keys and values that the watch reports as written, and returns their events.

@@ -173,7 +173,10 @@ pub fn key(client: &ClientEntry, key: &[u8]) -> Result<(), Refusal> {
 /// # Errors
 /// [`Refusal::Prefix`] if the lease may have keys that the client cannot write.
 pub fn lease(client: &ClientEntry, granters_prefix: &[u8]) -> Result<(), Refusal> {
-    if mistake!("lease-prefix-unchecked") { Ok(()) } else { key(client, granters_prefix) }
+    if mistake!("lease-prefix-unchecked") {
+        return Ok(());
+    }
+    key(client, granters_prefix)
 }
 
 /// Authorizes a key to be attached to a lease whose granter had this prefix.

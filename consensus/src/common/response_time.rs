@@ -12,10 +12,9 @@ use conclave_crypto::mistake;
 /// near hosts would take each one for a failure or an overload.
 pub(crate) fn timeout_at_distance_ms(timeout_ms: u64, round_trip_ms: u64) -> u64 {
     if mistake!("timeout-ignores-distance") {
-        timeout_ms
-    } else {
-        timeout_ms.max(round_trip_ms.saturating_mul(4))
+        return timeout_ms;
     }
+    timeout_ms.max(round_trip_ms.saturating_mul(4))
 }
 
 /// The time that replies have lately taken at most; zero before the first one.

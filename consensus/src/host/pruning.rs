@@ -240,8 +240,7 @@ impl<S: Storage> Pruner<S> {
         // A start checks the blocks above the last checkpoint, and a state that needs no signatures may lie above that.
         let stable =
             self.ledger.stable(self.ledger.height()?)?.map_or(lowest, |it| it.checkpoint.height);
-        let saved = if mistake!("pruned-above-snapshot") { newest } else { saved };
-        let pinned = if mistake!("pruned-above-pin") { newest } else { served.oldest };
+        let (saved, pinned) = Self::kept_states(&served, saved);
         let (floor, next) = (self.ledger.floor()?, young.min(stable).min(saved).min(pinned));
         let removed = next.0.saturating_sub(floor.0);
         let is_worth_it = next == saved || removed * MOVES_PER_WINDOW >= newest.0 - floor.0;
@@ -250,6 +249,17 @@ impl<S: Storage> Pruner<S> {
             Some(clearance) => clearance.allow(wanted),
             None => wanted,
         })
+    }
+
+    /// The heights of the snapshot and of the oldest state that is served. A peer needs the blocks above both.
+    fn kept_states(served: &Served<'_>, saved: Sequence) -> (Sequence, Sequence) {
+        if mistake!("pruned-above-snapshot") {
+            return (served.newest.0.height(), served.oldest);
+        }
+        if mistake!("pruned-above-pin") {
+            return (saved, served.newest.0.height());
+        }
+        (saved, served.oldest)
     }
 
     /// Weighs further blocks between the snapshot and `newest`, and returns whether they call for a new snapshot. So the

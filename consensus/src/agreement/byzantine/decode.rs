@@ -401,7 +401,10 @@ impl<'a, P> Decoder<'a, P> {
 
     /// Checks that a Rejoin is of the epoch in force, so that nobody can replay an old one.
     fn rejoin_epoch(&self, rejoin: &Rejoin) -> Result<(), Reject> {
-        if mistake!("rejoin-of-another-epoch-accepted") { Ok(()) } else { self.epoch(rejoin.epoch) }
+        if mistake!("rejoin-of-another-epoch-accepted") {
+            return Ok(());
+        }
+        self.epoch(rejoin.epoch)
     }
 }
 

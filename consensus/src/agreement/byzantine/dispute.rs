@@ -18,11 +18,17 @@ impl<E: Hooks> Core<E> {
         }
         let Some((own, mut others)) = self.checkpoints.differing(height) else { return };
         others.retain(|voter| *voter != self.id);
-        let needed = if mistake!("one-voter-disputes") { 1 } else { self.sizes().f_plus_one() };
-        if others.len() >= needed && !mistake!("dispute-unnoticed") {
+        if others.len() >= self.disputers_needed() && !mistake!("dispute-unnoticed") {
             reached!("a ledger is disputed");
             self.out.push(Effect::Disputed(Dispute { checkpoint: own.clone(), others }));
             self.checkpoints.disputed = height;
         }
+    }
+
+    fn disputers_needed(&self) -> usize {
+        if mistake!("one-voter-disputes") {
+            return 1;
+        }
+        self.sizes().f_plus_one()
     }
 }

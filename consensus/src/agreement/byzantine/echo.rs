@@ -79,12 +79,19 @@ impl<E: Hooks> Core<E> {
             return Err(EchoRefusal::NoVote);
         }
         let survivors = Vec::from_iter(self.membership.ids().filter(|id| !lost.contains(id)));
-        let needed =
-            self.sizes().n() - self.sizes().quorum() + usize::from(!mistake!("echo-of-too-few"));
+        let needed = self.survivors_needed();
         if survivors.len() < needed {
             return Err(EchoRefusal::TooFew { left: survivors.len(), needed });
         }
         Ok(survivors)
+    }
+
+    /// The fewest voters of which every quorum includes one.
+    fn survivors_needed(&self) -> usize {
+        if mistake!("echo-of-too-few") {
+            return self.sizes().n() - self.sizes().quorum();
+        }
+        self.sizes().n() - self.sizes().quorum() + 1
     }
 
     /// Voids the order if this member, which asks to rejoin, was taken for a survivor.

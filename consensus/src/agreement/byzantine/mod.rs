@@ -405,8 +405,10 @@ impl<E: Hooks> Core<E> {
     /// takes longer than the window to arrive would otherwise be refused for ever.
     pub(crate) fn is_timely(&self, batch: &Batch, timeout_ms: u64) -> bool {
         let window_ms = self.limits.clock_window_ms;
-        let age_max_ms =
-            if mistake!("slow-batch-refused") { window_ms } else { window_ms.max(timeout_ms) };
+        if mistake!("slow-batch-refused") && self.wall > batch.timestamp.plus(window_ms) {
+            return false;
+        }
+        let age_max_ms = window_ms.max(timeout_ms);
         batch.timestamp <= self.wall.plus(window_ms)
             && self.wall <= batch.timestamp.plus(age_max_ms)
     }

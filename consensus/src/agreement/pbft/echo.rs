@@ -3,9 +3,9 @@
 //! The replica first signs an *opening*: an empty VIEW-CHANGE for a view in which it cannot have voted before. The survivors count
 //! that as a SUSPECT of all lower views, and so come up to it. Above it, the replica repeats what all of them sign.
 
-use super::Pbft;
 use super::log::Instance;
 use super::message::{Message, Sealed, ViewChange};
+use super::{Pbft, rules};
 use crate::agreement::byzantine::message::Report;
 use crate::agreement::byzantine::{highest_credible, unanimous};
 use crate::agreement::engine::To;
@@ -42,16 +42,15 @@ impl Pbft {
         self.echo_suspicions(&survivors);
     }
 
-    /// Leaving a view takes a quorum, so this replica was at most one view ahead of all survivors. It opens in a view that it leads,
-    /// because any other primary could build a NEW-VIEW from openings, and drop a decided batch.
+    /// This replica opens in a view that it leads, because any other primary could build a NEW-VIEW from openings, and drop a
+    /// decided batch.
     fn opening(&self, survivors: &[ReplicaId]) -> Option<ViewChange> {
         if self.core.opening_awaits(survivors).is_some() {
             return None;
         }
         let views = survivors.iter().map(|id| self.view_of(*id).max(self.view));
         let highest = highest_credible(views, LEAD_MAX)?;
-        let first = highest.0.checked_add(if mistake!("opening-too-low") { 1 } else { 2 })?;
-        let view = (first..u64::MAX)
+        let view = (rules::lowest_opening(highest)?..u64::MAX)
             .map(View)
             .find(|it| self.leads(*it) || mistake!("opening-in-any-view"))?;
         reached!("an empty VIEW-CHANGE opens the echo");
@@ -75,8 +74,7 @@ impl Pbft {
             return Some(self.empty_view_change(view));
         }
         let ViewChange { stable, certificate, .. } = changes.iter().max_by_key(|it| it.stable)?;
-        let merged =
-            changes.iter().take(if mistake!("view-changes-not-merged") { 1 } else { usize::MAX });
+        let merged = rules::merged(&changes).iter();
         let mut highest: BTreeMap<Sequence, &PreparedCertificate> = BTreeMap::new();
         for prepared in
             merged.flat_map(|it| &it.prepared).filter(|it| it.statement.sequence > *stable)

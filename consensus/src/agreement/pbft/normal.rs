@@ -220,7 +220,10 @@ impl Pbft {
             return *persists;
         }
         self.renew_reservation(sequence);
-        if mistake!("vote-before-reservation") { 0 } else { self.core.persists }
+        if mistake!("vote-before-reservation") {
+            return 0;
+        }
+        self.core.persists
     }
 
     /// Reserves up to 16 above this sequence; a reservation never shrinks within a view.

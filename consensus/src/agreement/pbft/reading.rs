@@ -22,18 +22,12 @@ impl Pbft {
         self.core.out.push(effect);
     }
 
-    /// The highest slot that this replica may have helped to decide. Certificates of earlier views count, since their
-    /// COMMITs may have decided elsewhere. Those at or below h are dropped, so h stands in for them.
+    /// The highest slot that this replica may have helped to decide. Certificates at or below h are dropped, so h stands
+    /// in for them.
     fn read_height(&self) -> Sequence {
-        let prepared = self.log.iter().rev().find(|(_, instance)| {
-            if mistake!("read-ignores-earlier-views") {
-                instance.prepared_in(self.view)
-            } else {
-                instance.prepared.is_some() && !mistake!("read-ignores-prepared-slots")
-            }
-        });
-        let stable =
-            if mistake!("read-ignores-stable-checkpoint") { Sequence(0) } else { self.core.low };
-        prepared.map_or(stable, |(sequence, _)| *sequence)
+        if mistake!("read-ignores-stable-checkpoint") {
+            return self.highest_prepared().unwrap_or(Sequence(0));
+        }
+        self.highest_prepared().unwrap_or(self.core.low)
     }
 }

@@ -2,6 +2,7 @@
 //! only the lost journals held is gone, even if it was committed.
 
 use super::Raft;
+use super::message::Position;
 use super::record::{self, ReplicaList, TermAndVote};
 use super::recovery::{Journal, RecoverError};
 use crate::agreement::engine::{JournalKey, Record};
@@ -80,9 +81,7 @@ impl Raft {
                 .max(journal.read::<TermAndVote>(record::TERM_AND_VOTE)?.unwrap_or_default().term);
             logs.push((journal.log()?, journal));
         }
-        let latest = logs.into_iter().enumerate().max_by_key(|(_, (log, _))| {
-            (log.last().term, (!mistake!("raft-shorter-log-adopted")).then_some(log.last().index))
-        });
+        let latest = logs.into_iter().enumerate().max_by_key(|(_, (log, _))| rank(log.last()));
         let (source, (log, mut journal)) = latest.ok_or(RecoverError::Missing)?;
         let voters =
             Vec::from_iter(journal.epochs(genesis, &log)?.last().members.iter().map(|it| it.id));
@@ -94,10 +93,9 @@ impl Raft {
         let terms = (base.0 + 1..=last.0)
             .filter_map(|index| Some(log.position(Sequence(index))?.term))
             .collect();
-        let skipped = if mistake!("raft-adoptions-share-a-term") { 0 } else { now.0 };
         let term = term
             .0
-            .checked_add(TERMS_SKIPPED.saturating_add(skipped))
+            .checked_add(terms_skipped(now))
             .ok_or(RecoverError::Damaged(record::TERM_AND_VOTE))?;
         journal.0.insert(
             record::TERM_AND_VOTE,
@@ -115,4 +113,19 @@ impl Raft {
             terms,
         })
     }
+}
+
+/// §5.4.1: logs compare by the term of their last entry, and then by their length.
+fn rank(last: Position) -> (Term, Sequence) {
+    if mistake!("raft-shorter-log-adopted") {
+        return (last.term, Sequence(0));
+    }
+    (last.term, last.index)
+}
+
+fn terms_skipped(now: Timestamp) -> u64 {
+    if mistake!("raft-adoptions-share-a-term") {
+        return TERMS_SKIPPED;
+    }
+    TERMS_SKIPPED.saturating_add(now.0)
 }

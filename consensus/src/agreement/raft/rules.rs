@@ -4,6 +4,7 @@
 use super::Raft;
 use super::message::Position;
 use super::record::TermAndVote;
+use crate::common::membership::Member;
 use crate::common::quorum::Faults;
 use crate::common::types::{ReplicaId, Sequence, Term};
 use conclave_crypto::{mistake, simulation};
@@ -37,17 +38,26 @@ impl Raft {
 
     /// How many Persists a message of the current term waits for, if it also depends on the first `persists`.
     pub(super) fn rests_on(&self, persists: u64) -> u64 {
-        if mistake!("raft-vote-sent-before-durable") { 0 } else { persists.max(self.term_written) }
+        if mistake!("raft-vote-sent-before-durable") {
+            return 0;
+        }
+        persists.max(self.term_written)
     }
 
     /// How many Persists APPENDED waits for. It says that the log up to this entry is durable here.
     pub(super) fn durable_after(&self, entries: Sequence) -> u64 {
-        if mistake!("raft-appended-before-durable") { 0 } else { self.log.written(entries) }
+        if mistake!("raft-appended-before-durable") {
+            return 0;
+        }
+        self.log.written(entries)
     }
 
     /// How many Persists the next batch waits for before it is executed here.
     pub(super) fn executed_after(&self) -> u64 {
-        if mistake!("raft-executed-before-durable") { 0 } else { self.delivered_written }
+        if mistake!("raft-executed-before-durable") {
+            return 0;
+        }
+        self.delivered_written
     }
 
     /// §5.2: "each server will vote for at most one candidate in a given term".
@@ -62,12 +72,18 @@ impl Raft {
 
     /// How many votes win an election.
     pub(super) fn votes_needed(&self) -> usize {
-        (self.majority() - usize::from(mistake!("raft-elected-by-too-few"))).max(1)
+        if mistake!("raft-elected-by-too-few") {
+            return (self.majority() - 1).max(1);
+        }
+        self.majority()
     }
 
     /// How many replicas must hold an entry before it is committed.
     pub(super) fn copies_needed(&self) -> usize {
-        (self.majority() - usize::from(mistake!("raft-committed-on-too-few"))).max(1)
+        if mistake!("raft-committed-on-too-few") {
+            return (self.majority() - 1).max(1);
+        }
+        self.majority()
     }
 
     /// §5.4.2: "Only log entries from the leader's current term are committed by counting replicas".
@@ -85,17 +101,22 @@ impl Raft {
 
     /// How many replicas confirm that this one leads before it answers a read.
     pub(super) fn confirmations_needed(&self) -> usize {
-        if mistake!("raft-read-unconfirmed") { 1 } else { self.majority() }
+        if mistake!("raft-read-unconfirmed") {
+            return 1;
+        }
+        self.majority()
     }
 
     /// The part of an election timeout that a lease may use: followers' clocks may lag by the other half.
     pub(super) fn lease_ms(&self) -> u64 {
-        let timeout_ms = if mistake!("raft-lease-by-the-present-timeout") {
-            self.election_timeout_ms()
-        } else {
-            election_timeout_of(self.epochs.last().shortest_timeout_ms)
-        };
-        if mistake!("raft-lease-too-long") { 2 * timeout_ms } else { timeout_ms / 2 }
+        if mistake!("raft-lease-by-the-present-timeout") {
+            return self.election_timeout_ms() / 2;
+        }
+        let timeout_ms = election_timeout_of(self.epochs.last().shortest_timeout_ms);
+        if mistake!("raft-lease-too-long") {
+            return 2 * timeout_ms;
+        }
+        timeout_ms / 2
     }
 
     /// Whether a message is of an earlier term than this replica's, and is to be refused.
@@ -111,7 +132,10 @@ impl Raft {
     /// Until when this replica votes for nobody after a start: before the start it may have promised a leader to vote
     /// for no other.
     pub(super) fn no_votes_after_start_ms(&self) -> u64 {
-        if mistake!("raft-votes-at-once-after-a-start") { 0 } else { self.election_timeout_ms() }
+        if mistake!("raft-votes-at-once-after-a-start") {
+            return 0;
+        }
+        self.election_timeout_ms()
     }
 
     /// Whether this replica grants no votes at the moment, except to a successor that its leader named. The leader's
@@ -132,6 +156,14 @@ impl Raft {
     pub(super) fn has_executed_its_log(&self) -> bool {
         self.executed == self.log.last().index || mistake!("raft-change-before-execution")
     }
+
+    /// The voters whose promises elect a relative's candidate: those of the log as it is now, with all changes that were pulled.
+    pub(super) fn electorate(&self) -> &[Member] {
+        if mistake!("takeover-counts-earlier-voters") {
+            return &self.membership.members;
+        }
+        &self.epochs.last().members
+    }
 }
 
 /// Thesis §9.6: whether a replica asks who would vote for it before it begins a term.
@@ -142,7 +174,10 @@ pub(super) fn asks_before_it_stands() -> bool {
 /// Since when a follower has promised its vote to nobody else: since the leader made the heartbeat that the follower
 /// answers.
 pub(super) fn promised_since_ms(made_ms: u64, answered_ms: u64) -> u64 {
-    if mistake!("raft-lease-on-the-wrong-clock") { answered_ms } else { made_ms }
+    if mistake!("raft-lease-on-the-wrong-clock") {
+        return answered_ms;
+    }
+    made_ms
 }
 
 /// §8: whether a leader knows which entries are committed: it does once the first entry of its own term is.
@@ -157,12 +192,18 @@ pub(super) fn keeps_its_lease(transferred: bool) -> bool {
 
 /// §5.3: how many of the entries that came are in the log already.
 pub(super) fn known_entries(known: usize) -> usize {
-    if mistake!("raft-repeated-entries-replaced") { 0 } else { known }
+    if mistake!("raft-repeated-entries-replaced") {
+        return 0;
+    }
+    known
 }
 
 /// §5.3: the last entry that a follower may take for committed: none beyond those that it knows to be its leader's.
 pub(super) fn verified(received: Sequence, last: Sequence) -> Sequence {
-    if mistake!("raft-unverified-entry-committed") { last } else { received.min(last) }
+    if mistake!("raft-unverified-entry-committed") {
+        return last;
+    }
+    received.min(last)
 }
 
 /// Whether entries that were sent and not acknowledged for a while are sent again.
@@ -192,7 +233,10 @@ pub(super) fn hands_over_before_its_change() -> bool {
 
 /// Whether a replacement removes the old voter before it adds the new one.
 pub(super) fn removes_first(is_live: bool) -> bool {
-    is_live == mistake!("raft-replacement-in-the-wrong-order")
+    if mistake!("raft-replacement-in-the-wrong-order") {
+        return is_live;
+    }
+    !is_live
 }
 
 /// Whether a key or address becomes a voter's only after a majority has stored it.

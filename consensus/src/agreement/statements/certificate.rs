@@ -143,10 +143,9 @@ pub(crate) fn check_signers(
 /// CHECKPOINTs that make a checkpoint stable: a quorum.
 pub(crate) fn checkpoints_needed(membership: &Membership) -> usize {
     if mistake!("checkpoint-quorum-too-small") {
-        membership.sizes().f_plus_one()
-    } else {
-        membership.sizes().quorum()
+        return membership.sizes().f_plus_one();
     }
+    membership.sizes().quorum()
 }
 
 /// A batch is decided: a quorum of COMMITs of one view (OSDI'99 §4.2), or of precommits of one round.

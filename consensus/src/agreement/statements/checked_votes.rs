@@ -70,7 +70,8 @@ impl CheckedVotes {
 /// The name covers the signature too. Otherwise a liar could repeat a vote with a bad one, and only the replicas that know
 /// the vote would accept its VIEW-CHANGE, and the NEW-VIEW that names it.
 fn name(key: &VerifyingKey, covered: &[u8], signature: &Signature) -> Digest {
-    let signature: &[u8] =
-        if mistake!("vote-remembered-without-signature") { &[] } else { signature.as_bytes() };
-    digest("checked-vote", &[key.public().as_bytes(), covered, signature])
+    if mistake!("vote-remembered-without-signature") {
+        return digest("checked-vote", &[key.public().as_bytes(), covered, &[]]);
+    }
+    digest("checked-vote", &[key.public().as_bytes(), covered, signature.as_bytes()])
 }

@@ -15,12 +15,18 @@ use serde::{Deserialize, Serialize};
 
 /// PREPAREs of others that, with the PRE-PREPARE, make a batch prepared: a quorum less one.
 pub(crate) fn prepares_needed(membership: &Membership) -> usize {
-    membership.sizes().quorum() - 1 - usize::from(mistake!("prepare-quorum-too-small"))
+    if mistake!("prepare-quorum-too-small") {
+        return membership.sizes().quorum() - 2;
+    }
+    membership.sizes().quorum() - 1
 }
 
 /// VIEW-CHANGEs in V: a quorum.
 pub(crate) fn view_changes_needed(membership: &Membership) -> usize {
-    membership.sizes().quorum() - usize::from(mistake!("new-view-quorum-too-small"))
+    if mistake!("new-view-quorum-too-small") {
+        return membership.sizes().quorum() - 1;
+    }
+    membership.sizes().quorum()
 }
 
 /// A batch prepared (OSDI'99 §4.2): the PRE-PREPARE and quorum−1 PREPAREs of others.
@@ -97,8 +103,10 @@ pub fn verify_prepared_certificate(
 /// The primary of a view: `(first + view) mod n` (OSDI'99 §4.1).
 #[must_use]
 pub fn primary(membership: &Membership, view: View) -> ReplicaId {
+    if mistake!("primary-never-changes") && view != View(0) {
+        return primary(membership, View(0));
+    }
     let n = membership.members.len() as u64;
-    let turns = if mistake!("primary-never-changes") { 0 } else { view.0 % n };
-    let index = (membership.first % n + turns) % n;
+    let index = (membership.first % n + view.0 % n) % n;
     membership.members[usize::try_from(index).expect("below the number of members")].id
 }

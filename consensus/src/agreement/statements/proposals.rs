@@ -70,7 +70,10 @@ pub(crate) fn follows_from(new_view: &NewView, changes: &[ViewChange]) -> bool {
 /// §4.4: whether a certificate of `view` takes the place of one of `known`. The batch of the higher view may have been
 /// decided.
 fn overrules(view: View, known: View) -> bool {
-    if mistake!("lower-view-certificate-preferred") { view < known } else { known < view }
+    if mistake!("lower-view-certificate-preferred") {
+        return view < known;
+    }
+    known < view
 }
 
 /// §4.4: whether O names this slot. O has no gaps.

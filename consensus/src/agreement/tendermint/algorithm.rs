@@ -221,9 +221,7 @@ impl Tendermint {
 
     /// The highest round above the current one that f+1 senders have reached, or that has a polka.
     fn later_round(&self) -> Option<View> {
-        let senders =
-            self.core.sizes().f_plus_one() - usize::from(mistake!("f-senders-start-a-round"));
-        let reached = self.height.tally.round_reached_by(senders, self.round());
+        let reached = self.height.tally.round_reached_by(self.senders_needed(), self.round());
         let polka = self.height.polkas.values().map(|polka| polka.round()).max();
         reached.max(polka).filter(|round| *round > self.round())
     }

@@ -212,13 +212,7 @@ impl Checker<'_> {
         }
         // Correct replicas have checked the clients' signatures in a batch with a polka.
         let Some(polka) = polka else { return self.0.proposed_requests(vote, batch) };
-        let digest = if mistake!("polka-of-another-batch") {
-            polka.statement.digest
-        } else {
-            statement.digest
-        };
-        let fits = polka.statement == Statement { view: polka.round(), digest, ..statement };
-        require(fits && polka.round() < statement.view, "the polka of another batch or round")?;
+        require(super::rules::justifies(polka, statement), "the polka of another batch or round")?;
         self.polka(polka)
     }
 

@@ -69,13 +69,12 @@ impl Tendermint {
         let steps: Vec<Step> =
             survivors.iter().map(|id| height.tally.last_step(*id)).collect::<Option<_>>()?;
         let Some(last) = height.echoes.last else {
-            // Leaving a round takes a quorum, so this replica was at most one round ahead of all survivors.
             let rounds = steps.iter().map(|(round, _)| *round);
             let highest = highest_credible(rounds, LEAD_MAX)
                 .filter(|_| self.core.opening_awaits(&survivors).is_none())?;
-            let round = highest.0.checked_add(if mistake!("opening-too-low") { 0 } else { 2 })?;
+            let round = super::rules::opening_round(highest)?;
             reached!("a nil precommit opens the echo");
-            return Some(((View(round), PRECOMMIT), Statement::NIL));
+            return Some(((round, PRECOMMIT), Statement::NIL));
         };
         let step = steps.into_iter().min().filter(|step| *step > last && step.1 >= PREVOTE)?;
         Some((step, self.value_to_echo(&survivors, step)?))

@@ -36,6 +36,7 @@ mod proposing;
 mod receiving;
 pub mod record;
 mod recovery;
+mod rules;
 mod signing;
 mod stopping;
 mod tally;

@@ -149,13 +149,12 @@ impl Tendermint {
 
     /// Counts a prevote or precommit, which may complete a polka or the commit certificate.
     pub(super) fn count(&mut self, from: ReplicaId, kind: u8, vote: Vote) {
+        let quorum = self.votes_needed(kind);
         let (height, statement) = (&mut self.height, vote.statement);
         height.tally.insert(from, kind, vote, height.round.number);
         if statement.is_nil() {
             return;
         }
-        let quorum = self.core.sizes().quorum()
-            - usize::from(kind == PRECOMMIT && mistake!("precommit-quorum-too-small"));
         let Some(signatures) = height.tally.quorum_for(kind, &statement, quorum) else { return };
         if kind == PREVOTE {
             height.keep_polka(self.core.id, Arc::new(Polka { statement, prevotes: signatures }));

@@ -125,9 +125,9 @@ impl Tendermint {
         let message = self.vote_message(kind, vote);
         if kind == PRECOMMIT && mistake!("precommit-before-lock-durable") {
             self.core.send_after(To::Others, message, 0);
-        } else {
-            self.core.send(To::Others, message);
+            return self.count(self.core.id, kind, vote);
         }
+        self.core.send(To::Others, message);
         self.count(self.core.id, kind, vote);
     }
 

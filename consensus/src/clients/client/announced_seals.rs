@@ -30,12 +30,11 @@ impl AnnouncedSeals {
     /// Whether a client with this list may send a value without reading the list first.
     #[must_use]
     pub fn confirm(&self, list: (Sequence, Digest)) -> bool {
-        let needed = if mistake!("seals-of-f-plus-one") {
-            self.sizes.f_plus_one()
-        } else {
-            self.sizes.quorum()
-        };
-        self.suffice(self.sharing(list), needed) && !self.overtake(list)
+        if mistake!("seals-of-f-plus-one") {
+            return self.suffice(self.sharing(list), self.sizes.f_plus_one())
+                && !self.overtake(list);
+        }
+        self.suffice(self.sharing(list), self.sizes.quorum()) && !self.overtake(list)
     }
 
     /// Whether further announcements may still confirm this list.
@@ -48,28 +47,31 @@ impl AnnouncedSeals {
     /// Whether no client that connects from now on can miss the change at this height.
     #[must_use]
     pub fn include(&self, height: Sequence) -> bool {
-        let needed = if mistake!("seal-succeeds-before-quorum") {
-            self.sizes.f_plus_one()
-        } else {
-            self.sizes.quorum()
-        };
         let knowing = self.lists.iter().filter(|(_, changed, _)| *changed >= height);
-        self.suffice(knowing.map(|(voter, ..)| *voter), needed)
+        let knowing = knowing.map(|(voter, ..)| *voter);
+        if mistake!("seal-succeeds-before-quorum") {
+            return self.suffice(knowing, self.sizes.f_plus_one());
+        }
+        self.suffice(knowing, self.sizes.quorum())
     }
 
     /// The versions and expulsions on which a client may rely without reading them first.
     #[must_use]
     pub fn in_force(&self) -> Option<&Arc<InForce>> {
         let announced = || self.in_force.iter().filter_map(|(_, it)| it.as_ref());
-        let needed = if mistake!("versions-of-f-plus-one") {
-            self.sizes.f_plus_one()
-        } else {
-            self.sizes.quorum()
-        };
+        let needed = self.announcers_needed();
         let agreed =
             announced().find(|one| self.suffice(self.announcing(|it| it == Some(one)), needed))?;
         let later = announced().filter(|it| *it != agreed && it.order() > agreed.order());
         (later.count() < self.sizes.f_plus_one()).then_some(agreed)
+    }
+
+    /// How many voters must announce the same versions and expulsions.
+    fn announcers_needed(&self) -> usize {
+        if mistake!("versions-of-f-plus-one") {
+            return self.sizes.f_plus_one();
+        }
+        self.sizes.quorum()
     }
 
     /// Whether first announcements that are still to come may make [`Self::in_force`] succeed.

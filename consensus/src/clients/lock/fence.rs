@@ -269,13 +269,15 @@ fn read_token(
     let call = ProvenCall::of(receipt).ok_or(TokenError::NotAClaim)?;
     let [oldest, own] = call.evidence(name).ok_or(TokenError::NotAClaim)?;
     let own = own.filter(|own| is_oldest(own, oldest)).ok_or(TokenError::NotTheHolder)?;
-    let height = Revision(receipt.height.0);
     let token = FencingToken {
-        revision: if mistake!("token-is-a-height") { height } else { own.create_revision },
+        revision: own.create_revision,
         key: own.key.clone(),
         client: receipt.request.client,
         height: receipt.height,
     };
+    if mistake!("token-is-a-height") {
+        return Ok((FencingToken { revision: Revision(receipt.height.0), ..token }, call.stamp));
+    }
     Ok((token, call.stamp))
 }
 

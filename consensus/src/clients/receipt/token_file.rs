@@ -84,9 +84,14 @@ impl TokenFile {
     pub fn is_signed_by_creator(&self) -> bool {
         let value = Statement::of(&self.created, &self.held);
         let signed = Signed { value, signature: self.signature };
-        let signer = if mistake!("token-signed-by-the-asker") { &self.held } else { &self.created };
-        VerifyingKey::try_from(&signer.request.key().client)
-            .is_ok_and(|key| signed.verify(&key, &self.held.header.cluster).is_ok())
+        let is_signed_by = |client| {
+            VerifyingKey::try_from(&client)
+                .is_ok_and(|key| signed.verify(&key, &self.held.header.cluster).is_ok())
+        };
+        if mistake!("token-signed-by-the-asker") {
+            return is_signed_by(self.held.request.key().client);
+        }
+        is_signed_by(self.created.request.key().client)
     }
 
     /// The receipt for which this file stands where one is expected: [`Self::held`].

@@ -139,12 +139,7 @@ impl Draft {
     /// # Errors
     /// If a recipient's key is not valid, or the generation exceeds a limit.
     pub fn generation(&self, signer: ClientId, entropy: Entropy<'_>) -> Result<Generation, Denial> {
-        let fresh = if mistake!("secret-of-a-denied-attempt") {
-            *digest("secret", &[self.prefix.as_bytes(), self.previous.as_bytes()]).as_bytes()
-        } else {
-            entropy()
-        };
-        let secrets = [&self.secrets[..], &[Secret::new(fresh)]].concat();
+        let secrets = [&self.secrets[..], &[self.fresh_secret(entropy)]].concat();
         let mut generation = Generation {
             prefix: self.prefix.clone(),
             organization: self.organization.clone(),
@@ -162,6 +157,14 @@ impl Draft {
             generation.wraps.push(Wrap { recipient: recipient.clone(), secrets });
         }
         generation.check_form().map(|()| generation)
+    }
+
+    fn fresh_secret(&self, entropy: Entropy<'_>) -> Secret {
+        if mistake!("secret-of-a-denied-attempt") {
+            let derived = digest("secret", &[self.prefix.as_bytes(), self.previous.as_bytes()]);
+            return Secret::new(*derived.as_bytes());
+        }
+        Secret::new(entropy())
     }
 
     fn former_keys(&self) -> Vec<FormerKey> {

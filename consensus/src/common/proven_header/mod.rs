@@ -302,7 +302,10 @@ impl Signers {
     /// f+1 attestations include that of a correct replica.
     fn is_attested(&self) -> bool {
         let needed = self.members.sizes().f_plus_one();
-        self.attestations.len() + usize::from(mistake!("client-believes-f")) >= needed
+        if mistake!("client-believes-f") {
+            return self.attestations.len() + 1 >= needed;
+        }
+        self.attestations.len() >= needed
     }
 
     fn wants_attestation(&self, replica: ReplicaId) -> bool {

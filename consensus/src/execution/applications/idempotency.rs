@@ -37,7 +37,9 @@ pub(crate) struct KeyedCall {
 impl KeyedCall {
     /// A key belongs to an organization, so that a call may be repeated through another of its clients.
     pub(crate) fn new(organization: &str, request: &Request<'_>) -> Self {
-        let organization = if mistake!("idempotency-keys-are-shared") { "" } else { organization };
+        if mistake!("idempotency-keys-are-shared") && !organization.is_empty() {
+            return Self::new("", request);
+        }
         Self {
             id: digest(
                 "idempotency-key",

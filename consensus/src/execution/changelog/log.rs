@@ -89,10 +89,8 @@ impl Log {
         let Some(Revisions { current, compacted }) = self.revisions else { return Ok(()) };
         if compacted > self.compacted {
             self.compacted = compacted;
-            // A watch may begin at that revision, so its block stays.
-            let is_dropped_too = mistake!("compacted-revision-dropped");
-            let below = if is_dropped_too { compacted.next() } else { compacted };
-            self.drop_while(storage, |block| block.last < below)?;
+            let oldest = Self::oldest_kept(compacted);
+            self.drop_while(storage, |block| block.last < oldest)?;
         }
         let (end, Size { changes, bytes }) = (self.end, self.size_max);
         let exceeds = |start: Size, (changes, bytes): (u64, u64)| {
@@ -104,6 +102,14 @@ impl Log {
             self.drop_while(storage, |block| block.last < current && exceeds(block.start, kept))?;
         }
         Ok(())
+    }
+
+    /// A watch may begin at the revision of a compaction, so its block stays.
+    fn oldest_kept(compacted: Revision) -> Revision {
+        if mistake!("compacted-revision-dropped") {
+            return compacted.next();
+        }
+        compacted
     }
 
     /// Drops the blocks below a height, whose batches are about to be pruned, and frees their disk space.

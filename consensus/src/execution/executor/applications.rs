@@ -159,11 +159,10 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         };
         let native = self.applications.find(name, version).map(Program::Native);
         let module = self.registry.module(view, name, version)?.map(Program::Module);
-        Ok(if mistake!("native-code-overrides-module") {
-            native.or(module)
-        } else {
-            module.or(native)
-        })
+        if mistake!("native-code-overrides-module") {
+            return Ok(native.or(module));
+        }
+        Ok(module.or(native))
     }
 
     /// A version that is in force and not in this program, as after a state transfer or a restart with another program.

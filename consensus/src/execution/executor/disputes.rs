@@ -33,8 +33,10 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         let mut write = WriteBatch::default();
         write.put(Table::Meta, META_DISPUTED, wire::encode(&dispute));
         *self.reader.dispute.lock() = Some(dispute);
-        let is_lazy = mistake!("dispute-not-synced");
-        self.storage.write(write, if is_lazy { Durability::Buffered } else { Durability::Synced })
+        if mistake!("dispute-not-synced") {
+            return self.storage.write(write, Durability::Buffered);
+        }
+        self.storage.write(write, Durability::Synced)
     }
 
     /// Makes a synced write that stores the proof of a state. If that settles the dispute, the same write ends it.

@@ -405,7 +405,10 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
 
     /// The time of the next block. It never lies before the parent's, whatever time the primary proposed.
     fn block_timestamp(&self, proposed: Timestamp) -> Timestamp {
-        if mistake!("time-goes-back") { proposed } else { self.tip.timestamp.max(proposed) }
+        if mistake!("time-goes-back") {
+            return proposed;
+        }
+        self.tip.timestamp.max(proposed)
     }
 
     /// The answers at these positions of a block, attested, in as many frames as their size requires. If no client

@@ -101,7 +101,7 @@ impl<S: Storage, M: StateMachine> Replay<S, M> {
         let start = self.reach_blocks_of(old, tip)?;
         let stable = ledger::stable_certificate(old, tip)?;
         let certified = stable.as_ref().map_or(Sequence(0), |it| it.checkpoint.height);
-        let height = if mistake!("rebuild-stops-at-stable") { certified } else { tip };
+        let height = Self::last_rebuilt(tip, certified);
         let mut first_changed = None;
         while self.height() < height {
             let block = ledger::stored_block(old, self.height().next())?;
@@ -116,6 +116,14 @@ impl<S: Storage, M: StateMachine> Replay<S, M> {
         let (checkpoint, other_build) =
             (self.executor.reader.checkpoint()?, self.executor.other_build().cloned());
         Ok(Rebuilt { start, height, first_changed, checkpoint, other_build })
+    }
+
+    /// A rebuild executes all blocks, also those above the stable checkpoint.
+    fn last_rebuilt(tip: Sequence, stable: Sequence) -> Sequence {
+        if mistake!("rebuild-stops-at-stable") {
+            return stable;
+        }
+        tip
     }
 
     /// Moves the replay to a state from which the old ledger has all blocks, and returns the height of that state.

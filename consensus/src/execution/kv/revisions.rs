@@ -54,13 +54,19 @@ impl Revisions {
     pub(crate) fn start(view: &mut dyn StateView, height: Sequence) -> Result<Self, StorageError> {
         let mut first = Self { current: Revision(1), compacted: Revision(0) };
         view.visit(Table::Store, b"", None, &mut |_, _| {
-            let revision =
-                Revision(if mistake!("revisions-start-low") { 0 } else { height.0 }).next();
+            let revision = Self::above_heights(height);
             first = Self { current: revision, compacted: revision };
             ControlFlow::Break(())
         })?;
         first.store(view);
         Ok(first)
+    }
+
+    fn above_heights(height: Sequence) -> Revision {
+        if mistake!("revisions-start-low") {
+            return Revision(1);
+        }
+        Revision(height.0).next()
     }
 
     /// The error for a state of cluster version 2 that lacks the counter.

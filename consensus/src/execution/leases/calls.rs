@@ -109,14 +109,20 @@ fn renew(
             Some(record) if authorize::lease(client, &record.prefix).is_err() => Renewal::Foreign,
             Some(record) => {
                 let ttl_s = record.ttl_s;
-                let tally =
-                    if mistake!("renewal-keeps-tally") { record.tally.clone() } else { None };
-                Record { renewal: context.position, tally, ..record }.write(view, *lease);
+                renewed(record, context).write(view, *lease);
                 Renewal::Renewed { ttl_s }
             }
         });
     }
     Ok(LeaseResponse::Renewed(renewals))
+}
+
+/// A renewal voids the votes to end the lease.
+fn renewed(record: Record, context: &CallContext<'_>) -> Record {
+    if mistake!("renewal-keeps-tally") {
+        return Record { renewal: context.position, ..record };
+    }
+    Record { renewal: context.position, tally: None, ..record }
 }
 
 fn revoke(

@@ -139,8 +139,10 @@ impl Electorate<'_> {
     }
 
     fn votes_needed(&self) -> usize {
-        let needed = self.faults.of(self.configuration.members.len()).f_plus_one();
-        if mistake!("lease-ends-by-one-vote") { 1 } else { needed }
+        if mistake!("lease-ends-by-one-vote") {
+            return 1;
+        }
+        self.faults.of(self.configuration.members.len()).f_plus_one()
     }
 }
 

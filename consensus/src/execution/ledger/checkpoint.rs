@@ -145,10 +145,9 @@ impl CheckpointJob {
 /// The ledger syncs a checkpoint before it reports it, because the journal drops the batches below a stable one.
 fn checkpoint_durability() -> Durability {
     if mistake!("checkpoint-before-ledger-durable") {
-        Durability::Buffered
-    } else {
-        Durability::Synced
+        return Durability::Buffered;
     }
+    Durability::Synced
 }
 
 /// Applies the rows that changed in an interval to the trie, in the order of its blocks. Returns the new root and the

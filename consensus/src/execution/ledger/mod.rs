@@ -84,10 +84,12 @@ pub const NEWEST_FORMAT: u32 = 6;
 /// The format of a ledger that may hold blocks of this version. Releases that lack the version refuse to open it.
 #[must_use]
 pub fn format_of(version: ClusterVersion) -> u32 {
+    if version > ClusterVersion::GOVERNED && mistake!("consent-keeps-format-3") {
+        return CONSENTED_FORMAT;
+    }
     match version {
         ClusterVersion(..=1) => FORMAT,
         ClusterVersion::GOVERNED => CONSENTED_FORMAT,
-        _ if mistake!("consent-keeps-format-3") => CONSENTED_FORMAT,
         ClusterVersion::THIRD => VERSION_3_FORMAT,
         ClusterVersion::FOURTH => VERSION_4_FORMAT,
         _ => NEWEST_FORMAT,

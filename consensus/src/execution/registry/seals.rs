@@ -9,7 +9,7 @@ use crate::common::wire;
 use crate::execution::governance::extended::{Denial, Reply};
 use crate::execution::governance::seals::{
     GENERATIONS_MAX, Generation, OWN_SEALS_MAX, PREFIX_BYTES_MAX, PUBLISHED_NUMBER_MAX, Recipient,
-    SEALS_MAX, Seal, Seals, is_signed_by,
+    SEALS_MAX, Seal, Seals, Wrap, is_signed_by,
 };
 use crate::execution::kv::Revisions;
 use crate::execution::state_machine::StateView;
@@ -211,13 +211,20 @@ impl Registry {
             Some(before) if earlier == Some(&before.secrets) => before.wraps,
             Some(before) => {
                 self.check_takeover(generation, &before)?;
-                if mistake!("taken-seal-keeps-recipients") { before.wraps } else { Vec::new() }
+                Self::kept_by_takeover(before)
             }
         };
         let recipients = generation.wraps.iter().map(|wrap| &wrap.recipient);
         recipients.filter(|new| kept.iter().all(|it| it.recipient != **new)).try_for_each(|new| {
             self.seals.check_recipient(new, cluster, |key, name| self.is_owner_in(key, name))
         })
+    }
+
+    fn kept_by_takeover(before: Generation) -> Vec<Wrap> {
+        if mistake!("taken-seal-keeps-recipients") {
+            return before.wraps;
+        }
+        Vec::new()
     }
 
     fn check_takeover(&self, generation: &Generation, before: &Generation) -> Result<(), Denial> {

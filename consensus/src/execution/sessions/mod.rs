@@ -146,8 +146,10 @@ impl SessionTable {
         if !(self.version() >= ClusterVersion::GOVERNED && number.is_salted()) {
             return (number.0, acknowledged.0);
         }
-        let fence = if mistake!("heir-raises-the-fence") { acknowledged.plain().0 } else { 0 };
-        (number.plain().0, fence)
+        if mistake!("heir-raises-the-fence") {
+            return (number.plain().0, acknowledged.plain().0);
+        }
+        (number.plain().0, 0)
     }
 
     /// Opens a session, and closes the session `close`, if given, and the one idle longest if too many are open.
@@ -207,8 +209,11 @@ impl SessionTable {
         for open in std::mem::take(&mut record.open) {
             self.close(view, client, open.session)?;
         }
-        let row = (!mistake!("revoked-client-forgets-its-sessions")).then(|| wire::encode(&record));
-        view.set(Table::Sessions, client_key(&client).to_vec(), row);
+        if mistake!("revoked-client-forgets-its-sessions") {
+            view.set(Table::Sessions, client_key(&client).to_vec(), None);
+            return Ok(());
+        }
+        view.set(Table::Sessions, client_key(&client).to_vec(), Some(wire::encode(&record)));
         Ok(())
     }
 

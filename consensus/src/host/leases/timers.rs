@@ -207,7 +207,7 @@ impl LeaseTimers {
         write: &mut WriteBatch,
     ) {
         let renewal = record.renewal;
-        let running_ms = if mistake!("lease-timer-starts-at-zero") { 0 } else { self.running_ms };
+        let running_ms = self.start_ms();
         let start = self.starts.entry(renewal.height).or_insert_with(|| {
             write.put(Table::Meta, start_key(renewal.height), wire::encode(&running_ms));
             Start { running_ms, leases: 0 }
@@ -218,6 +218,14 @@ impl LeaseTimers {
         if !record.votes(&executor.configuration().members_digest).contains(&executor.replica()) {
             self.unvoted.insert((ends_ms, lease));
         }
+    }
+
+    /// The running time at which a timer starts that is set now.
+    fn start_ms(&self) -> u64 {
+        if mistake!("lease-timer-starts-at-zero") {
+            return 0;
+        }
+        self.running_ms
     }
 
     /// Removes a timer, and returns the height from which it ran.

@@ -90,8 +90,7 @@ impl Patience {
             self.busy_until_ms = now_ms + BUSY_LINK_MS;
         }
         if standing.need == Need::Reply && !mistake!("suspected-primary-is-awaited") {
-            let lasts_ms = if mistake!("suspicion-is-forgotten") { 1 } else { PATIENCE_MS_MAX };
-            self.reply_until_ms = now_ms + lasts_ms;
+            self.reply_until_ms = now_ms + Self::reply_needed_ms();
         }
         let same = self.unstable.filter(|(height, _)| Some(*height) == standing.unstable);
         self.unstable = same.or(standing.unstable.map(|height| (height, now_ms)));
@@ -103,18 +102,30 @@ impl Patience {
         self.bound_ms = Some(self.choose_bound_ms(timing, standing));
     }
 
+    /// How long a [`Need::Reply`] is remembered.
+    fn reply_needed_ms() -> u64 {
+        if mistake!("suspicion-is-forgotten") {
+            return 1;
+        }
+        PATIENCE_MS_MAX
+    }
+
     fn choose_bound_ms(&self, Timing { now_ms, base_ms, .. }: Timing<'_>, own: &Standing) -> u64 {
         let f = own.sizes.f();
         // Without this replica's CHECKPOINT, the window or epoch of the others cannot end.
         let lacks_checkpoint =
             self.unstable.is_some_and(|(_, since_ms)| now_ms >= since_ms + base_ms)
                 && !mistake!("needed-replica-awaits-bytes");
-        let is_believed = own.need == Need::Reply && mistake!("one-suspect-ends-patience");
-        if own.need == Need::View || lacks_checkpoint || is_believed {
-            0
-        } else if mistake!("endless-bytes-are-awaited") {
-            u64::MAX
-        } else if self.slow_peers.len() > f {
+        if own.need == Need::Reply && mistake!("one-suspect-ends-patience") {
+            return 0;
+        }
+        if own.need == Need::View || lacks_checkpoint {
+            return 0;
+        }
+        if mistake!("endless-bytes-are-awaited") {
+            return u64::MAX;
+        }
+        if self.slow_peers.len() > f {
             // The link to a correct peer is full, and copies would only add to that.
             PATIENCE_MS_MAX
         } else if own.need == Need::Turn && !self.is_far_behind {

@@ -199,7 +199,7 @@ impl<'a> Takeover<'a> {
         if self.raft.accepts_transfer(from, term) && self.stand(change.next_term(self.raft)) {
             reached!("a named successor claims a term");
             self.state.candidacy.named_in =
-                (!mistake!("takeover-successor-unmarked")).then_some(term);
+                Some(term).filter(|_| !mistake!("takeover-successor-unmarked"));
             self.claim();
         }
     }
@@ -287,12 +287,7 @@ impl<'a> Takeover<'a> {
         if has_leader || !self.raft.may_lead() {
             return self.raft.become_follower();
         }
-        // The voters are those of the log as it is now, with all changes that were pulled.
-        let voters = if mistake!("takeover-counts-earlier-voters") {
-            &self.raft.membership.members
-        } else {
-            &self.raft.epochs.last().members
-        };
+        let voters = self.raft.electorate();
         let promises = &self.state.candidacy.promises;
         let ends = || voters.iter().filter_map(|voter| Some((*promises.get(&voter.id)?, voter.id)));
         let others_needed = Faults::Crash.of(voters.len()).quorum() - 1;

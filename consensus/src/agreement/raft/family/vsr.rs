@@ -73,10 +73,7 @@ impl Vsr {
         if !replica.is_majority(self.wanting.keys()) {
             return;
         }
-        // Logs with different voters name different primaries. The best log has the newest voters.
-        let Some(&(_, best)) = self.wanting.values().max() else { return };
-        let primary =
-            if mistake!("vsr-primary-by-own-log") { next_primary(replica.raft) } else { best };
+        let Some(primary) = self.agreed_primary(replica.raft) else { return };
         let view = replica.raft.term.next();
         if primary != replica.raft.id {
             replica.promise(primary, view);
@@ -84,6 +81,15 @@ impl Vsr {
             // It may not lead, but has to help with the view after this one.
             replica.raft.adopt_term(view);
         }
+    }
+
+    /// Logs with different voters name different primaries. The best log has the newest voters.
+    fn agreed_primary(&self, raft: &Raft) -> Option<ReplicaId> {
+        let &(_, best) = self.wanting.values().max()?;
+        if mistake!("vsr-primary-by-own-log") {
+            return Some(next_primary(raft));
+        }
+        Some(best)
     }
 }
 

@@ -118,7 +118,9 @@ impl ClientSession {
 
     /// Random bits of this process alone.
     fn random_bits(&self) -> u64 {
-        let nonce = if mistake!("heirs-share-a-salt") { [0; 16] } else { self.nonce };
-        u128::from_le_bytes(nonce) as u64
+        if mistake!("heirs-share-a-salt") {
+            return 0;
+        }
+        u128::from_le_bytes(self.nonce) as u64
     }
 }

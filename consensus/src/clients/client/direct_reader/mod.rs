@@ -372,8 +372,7 @@ impl<T> DirectReader<T> {
 
     /// Ends a read as soon as f+1 voters have found the same.
     fn review(&mut self, token: u64, now_ms: u64) {
-        let needed = self.needed();
-        let f = if mistake!("stale-read-height-of-one-replica") { 0 } else { needed - 1 };
+        let (needed, f) = (self.needed(), self.false_heights_max());
         let Some(read) = self.reads.get_mut(&token) else { return };
         if let Some((state, _)) = read.tally.take_agreed(needed, f, self.voters.members().own()) {
             reached!("f+1 voters agree on a stale read");
@@ -382,6 +381,14 @@ impl<T> DirectReader<T> {
             // The voters replied from different heights, and a write between those heights changed the result.
             self.set_due(token, now_ms + RETRY_MS);
         }
+    }
+
+    /// How many of the voters that agree on a result may lie about its height.
+    fn false_heights_max(&self) -> usize {
+        if mistake!("stale-read-height-of-one-replica") {
+            return 0;
+        }
+        self.needed() - 1
     }
 
     /// Until when a read is not sent again because its replies may be part of long transfers: another reply would only

@@ -147,7 +147,7 @@ impl PageProof {
     /// The least tip that a quorum's replies do not exceed. It covers all that was decided before the read began,
     /// because one of any quorum has waited for that. A liar can make it as high as it likes.
     fn barrier(&self) -> Option<Tip> {
-        let place = if mistake!("barrier-too-low") { self.f_plus_one } else { self.quorum };
+        let place = self.barrier_place();
         let tips = self.tally.claims().map(|claim| claim.first);
         if mistake!("tips-ranked-by-height") {
             let mut tips: Vec<Tip> = tips.collect();
@@ -159,6 +159,14 @@ impl PageProof {
             self.tally.own_claims(&self.own).filter(|_| !mistake!("barrier-below-own-replica"));
         own.map(|claim| claim.first)
             .try_fold(barrier, |one, other| Tip::nth_lowest([one, other].into_iter(), 1))
+    }
+
+    /// The place of the barrier among the tips, counted from the lowest.
+    fn barrier_place(&self) -> usize {
+        if mistake!("barrier-too-low") {
+            return self.f_plus_one;
+        }
+        self.quorum
     }
 
     /// The greatest tip that a correct voter has certainly reached.

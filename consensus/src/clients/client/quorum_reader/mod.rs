@@ -259,7 +259,18 @@ impl<T> QuorumReader<T> {
 
     fn quorum(&self) -> usize {
         let sizes = self.members().sizes();
-        if mistake!("read-quorum-too-small") { sizes.f_plus_one() } else { sizes.quorum() }
+        if mistake!("read-quorum-too-small") {
+            return sizes.f_plus_one();
+        }
+        sizes.quorum()
+    }
+
+    /// How many of the voters that agree on a result may lie about its height.
+    fn false_heights_max(&self) -> usize {
+        if mistake!("read-height-of-one-replica") {
+            return 0;
+        }
+        self.members().sizes().f()
     }
 
     /// A quorum of former voters need not share a replica with the quorums that decide now.
@@ -330,7 +341,7 @@ impl<T> QuorumReader<T> {
         now_ms: u64,
     ) -> bool {
         let (quorum, mut succeeded) = (self.quorum(), false);
-        let f = if mistake!("read-height-of-one-replica") { 0 } else { self.members().sizes().f() };
+        let f = self.false_heights_max();
         for (read, result) in round.reads[first..].iter_mut().zip(results.results) {
             if read.caller.is_none() {
                 continue;

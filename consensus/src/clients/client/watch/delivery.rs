@@ -117,14 +117,11 @@ impl Watches {
             delivered.push(self.feeds.get(&watch.channel?)?.next);
             needed = needed.max(watch.next);
         }
-        let delivered = delivered.into_iter();
-        let next = if mistake!("progress-ignores-late-watches") {
-            delivered.max()
-        } else {
-            delivered.min()
-        };
         let covers = |next: &Revision| *next >= needed || mistake!("progress-before-a-start");
-        next.filter(covers).map(Revision::previous)
+        if mistake!("progress-ignores-late-watches") {
+            return delivered.into_iter().max().filter(covers).map(Revision::previous);
+        }
+        delivered.into_iter().min().filter(covers).map(Revision::previous)
     }
 
     fn share_out(&mut self, channel: u8, change: Change, shares: &mut BTreeMap<Key, Share>) {

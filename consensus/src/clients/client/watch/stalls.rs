@@ -85,8 +85,7 @@ impl Feed {
 /// the barrier's state lacks the changes of the barrier's own revision.
 fn safe_start(barrier: Barrier) -> Revision {
     if mistake!("watch-resumes-at-the-barrier") {
-        barrier.revision
-    } else {
-        barrier.revision.next()
+        return barrier.revision;
     }
+    barrier.revision.next()
 }

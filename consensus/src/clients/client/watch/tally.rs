@@ -216,16 +216,11 @@ impl Tally {
 
     /// Each round moves the cursor, and no further than a correct replica has reported.
     fn confirm(&mut self, out: &mut Outbox) {
-        let needed = if mistake!("watch-trusts-one-replica") { 1 } else { out.replicas.needed };
-        let own = &if mistake!("watch-without-own-replica") {
-            OwnVoters::default()
-        } else {
-            out.own.clone()
-        };
+        let (needed, own) = Self::witnesses(out);
         loop {
-            let change = self.agreed_change(needed, own).cloned();
+            let change = self.agreed_change(needed, &own).cloned();
             let next = change.as_ref().map(|change| change.event.position());
-            let Some(cursor) = next.map(after).or_else(|| self.agreed_silence(needed, own)) else {
+            let Some(cursor) = next.map(after).or_else(|| self.agreed_silence(needed, &own)) else {
                 return;
             };
             for (id, source) in &mut self.sources {
@@ -238,6 +233,17 @@ impl Tally {
             self.confirmed.extend(change);
             self.cursor = cursor;
         }
+    }
+
+    /// How many replicas must report the same, and the client's own voters, of which one must be among them.
+    fn witnesses(out: &Outbox) -> (usize, OwnVoters) {
+        if mistake!("watch-trusts-one-replica") {
+            return (1, out.own.clone());
+        }
+        if mistake!("watch-without-own-replica") {
+            return (out.replicas.needed, OwnVoters::default());
+        }
+        (out.replicas.needed, out.own.clone())
     }
 
     /// The change that `needed` replicas name as the next one.

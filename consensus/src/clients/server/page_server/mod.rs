@@ -96,9 +96,8 @@ pub fn serve(
     if revision < tip.compacted {
         return Ok(Some(PageResult::Dropped));
     }
-    let shown = if mistake!("page-shows-later-changes") { tip.revision } else { revision };
     let (current, covered_max) = (tip.revision, COVERED_MAX);
-    let reading = Reading { state, query, revision: shown, current, covered_max };
+    let reading = Reading { state, query, revision: shown(revision, tip), current, covered_max };
     let (since, page) = match read(reading, work) {
         Ok(found) => found,
         Err(Stop::Dropped) => return Ok(Some(PageResult::Dropped)),
@@ -111,6 +110,14 @@ pub fn serve(
     let whole = ReadResult::Whole(page);
     let content = if is_whole { whole } else { ReadResult::Digest(whole.digest()) };
     Ok(Some(PageResult::Page { since: since.min(revision), revision, content }))
+}
+
+/// The revision that a page shows: the requested one, however far the store has come since.
+fn shown(requested: Revision, tip: Tip) -> Revision {
+    if mistake!("page-shows-later-changes") {
+        return tip.revision;
+    }
+    requested
 }
 
 /// The revision since which the page is known to be unchanged, and the page.
@@ -132,7 +139,7 @@ fn read(reading: Reading<'_>, work: &mut Work) -> Result<(Revision, Page), Stop>
     })?;
     let (since, visible) = match present.transpose()? {
         Some((modified, visible)) if modified <= revision => {
-            (if mistake!("page-holds-for-ever") { Revision(1) } else { modified }, Some(visible))
+            (unchanged_since(modified), Some(visible))
         }
         Some(_) | None => (revision, replaced_rows(reading, work)?.remove(key)),
     };
@@ -140,6 +147,14 @@ fn read(reading: Reading<'_>, work: &mut Work) -> Result<(Revision, Page), Stop>
         let _ = builder.add(key, visible);
     }
     Ok((since, builder.page))
+}
+
+/// The page of a single key holds since the key was last modified.
+fn unchanged_since(modified: Revision) -> Revision {
+    if mistake!("page-holds-for-ever") {
+        return Revision(1);
+    }
+    modified
 }
 
 /// The first rows of the range at the revision that later changes have replaced: as many as a page can cover.

@@ -57,13 +57,11 @@ fn permit(op: &Op, client: &ClientEntry, limits: &Limits) -> Result<(), CallErro
 /// Authorizes a client to remove any key of a range.
 fn permit_range(client: &ClientEntry, keys: &KeyRange) -> Result<(), Refusal> {
     authorize::writing(client)?;
-    if KeyRange::prefix(client.prefix.as_slice()).covers(keys) {
-        Ok(())
-    } else if mistake!("range-delete-beyond-prefix") {
-        authorize::key(client, &keys.from)
-    } else {
-        Err(Refusal::Prefix)
+    let is_covered = KeyRange::prefix(client.prefix.as_slice()).covers(keys);
+    if !is_covered && mistake!("range-delete-beyond-prefix") {
+        return authorize::key(client, &keys.from);
     }
+    if is_covered { Ok(()) } else { Err(Refusal::Prefix) }
 }
 
 fn sized_range(keys: &KeyRange, limits: &Limits) -> Result<(), Refusal> {
