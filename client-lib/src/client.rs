@@ -29,9 +29,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 
 use crate::crowded_out::{ATTEMPTS_MAX, may_be_crowded_out};
 use crate::driver::{Browse, Command, Driver, Known, OrderCaller, Read, WatchCommand};
-use crate::error::ClientError;
+use crate::error::{ClientError, LedgerWentBack};
 use crate::gathering::Gathering;
-use crate::proven_height::LedgerWentBack;
 use crate::range_counts::RangeCounts;
 use crate::renewal::WaitingRenewal;
 use crate::screening::{Policy, SampleMemory};
@@ -491,12 +490,7 @@ impl Client {
 
     /// The reason why the driver has dropped a request without a reply.
     pub(crate) fn why_stopped(&self) -> ClientError {
-        self.about
-            .known
-            .borrow()
-            .halted
-            .as_ref()
-            .map_or(ClientError::Stopped, LedgerWentBack::error)
+        self.about.known.borrow().halted.clone().map_or(ClientError::Stopped, ClientError::WentBack)
     }
 
     /// Waits until the ledger goes back under this client. Never returns if the client is closed first.

@@ -9,21 +9,8 @@ use conclave_crypto::SigningError;
 use std::io;
 use std::path::PathBuf;
 
-/// The words by which [`ClientError::kind`] recognizes the failures that share a variant with others. [`ClientError`] is
-/// exhaustive, so it cannot gain a variant or a field for them. Only the constructors in this file write these words.
-pub(crate) mod words {
-    /// The end of the text for a write that had been sent.
-    pub(super) const IN_FLIGHT: &str = "; the request was in flight, and may have taken effect";
-    /// The further line of the text for a call that waited behind others.
-    pub(super) const NOT_SENT: &str = "\n  wait longer with --timeout, or send less if the cluster or the link to it is \
-        overloaded; if it stays so, run `conclave doctor`";
-    /// The beginning of the text for a ledger that went back.
-    pub(crate) const WENT_BACK: &str = "the ledger went back";
-    /// The beginning of the text for a failure under a sealed prefix.
-    pub(super) const SEALED: &str = "sealed prefix \"";
-    /// The beginning of the text for a value that others than the named readers could read.
-    pub(super) const WITHHELD: &str = "nothing was sent, because ";
-}
+/// The end of the text for a write that had been sent.
+const IN_FLIGHT: &str = "; the request was in flight, and may have taken effect";
 
 /// The kind of a [`ClientError`], which tells a program what to do next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -44,7 +31,7 @@ pub enum ErrorKind {
     /// way. Where only the replicas notice, as with most limits, the kind is [`Self::Refused`].
     Invalid,
     /// The ledger has lost blocks that this client has seen, as after a restore from backups. All further calls fail.
-    /// Discard what was read, [accept the loss](crate::LedgerWentBack::file), and connect again.
+    /// Discard what was read, [accept the loss](LedgerWentBack::file), and connect again.
     LedgerWentBack,
     /// A file of the client's home cannot be used, or its key did not sign.
     Home,
@@ -65,11 +52,12 @@ pub enum ErrorKind {
 
 /// The reason why a call has no result. Programs decide by its [kind](Self::kind); its text is for people, and may change.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum ClientError {
     /// Too few replicas gave the same reply in time.
     #[error(
         "{}{}{why}",
-        if why == words::NOT_SENT { "not sent, because its turn did not come in time".to_owned() } else { no_answer(*answered, *of, *needed) },
+        no_answer(*answered, *of, *needed),
         if *unknown { "; the outcome is unknown: the request may have taken effect or may still" } else { "" }
     )]
     Unreachable {
@@ -85,6 +73,12 @@ pub enum ClientError {
         /// begins with a line break.
         why: String,
     },
+    /// The replicas are connected, but the call waited behind so many others that it would have timed out.
+    #[error(
+        "not sent, because its turn did not come in time\n  wait longer with --timeout, or send less if the cluster or the \
+         link to it is overloaded; if it stays so, run `conclave doctor`"
+    )]
+    NotSent,
     /// The session was closed before the answer was known: too many processes used this client's
     /// key, or its home was copied.
     #[error(
@@ -96,16 +90,27 @@ pub enum ClientError {
     #[error("the cluster refused: {}{}", refusal_words(.0), refusal_advice(.0))]
     Refused(Refusal),
     /// So many replicas reject this client that the others cannot prove a result. Another attempt is unlikely to help.
-    #[error("the replicas refuse this client: {reason}")]
+    #[error("the replicas refuse this client: {reason}{}", if *unknown { IN_FLIGHT } else { "" })]
     Rejected {
         /// The reason for one of the rejections.
         reason: String,
         /// Whether the cause is another cluster, key or version rather than a missing permission.
         foreign: bool,
+        /// Whether a write had been sent, and may have taken effect.
+        unknown: bool,
     },
     /// The request or the genesis is invalid, whatever state the cluster is in.
     #[error("{0}")]
     Invalid(String),
+    /// A value under a sealed prefix cannot be encrypted or decrypted, or the request breaks a rule of that prefix.
+    #[error("sealed prefix \"{}\": {}", .0.prefix, .0.cause)]
+    Sealed(SealError),
+    /// The client has not sent the request, because it could have published a secret.
+    #[error("nothing was sent, because {0}")]
+    Withheld(String),
+    /// The ledger has lost blocks that this client has seen.
+    #[error(transparent)]
+    WentBack(#[from] LedgerWentBack),
     /// The proven answer cannot be used, and the text says why. The request may have been executed: look before you
     /// send it again as a new one.
     #[error("{0}")]
@@ -135,6 +140,24 @@ pub enum ClientError {
     Stopped,
 }
 
+/// The ledger has lost blocks that were proven to this process, or to an earlier one of its home.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the ledger went back, as after a restore from backups: at block {} it lacked what was proven to this client up to block {}, \
+     so writes may be lost and fencing tokens may repeat; ask the operators, and to accept the loss remove {} and \
+     restart this program and all that rely on it",
+    .found, .proven, .file.display()
+)]
+#[non_exhaustive]
+pub struct LedgerWentBack {
+    /// The highest block that was proven to this home.
+    pub proven: Sequence,
+    /// The height of the ledger that an answer now shows. It may have grown again since the loss.
+    pub found: Sequence,
+    /// The file that records the loss. Removing it accepts the loss for all later clients of the home.
+    pub file: PathBuf,
+}
+
 impl From<SigningError> for ClientError {
     fn from(error: SigningError) -> Self {
         Self::Config(error.into())
@@ -146,14 +169,14 @@ impl From<Withheld> for ClientError {
         if let Withheld::Sealed(error) = withheld {
             return error.into();
         }
-        let kind = if withheld == Withheld::Opened { "" } else { words::WITHHELD };
-        Self::Invalid(format!("{kind}{withheld}"))
+        let why = withheld.to_string();
+        if withheld == Withheld::Opened { Self::Invalid(why) } else { Self::Withheld(why) }
     }
 }
 
 impl From<SealError> for ClientError {
-    fn from(SealError { prefix, cause, .. }: SealError) -> Self {
-        Self::Invalid(format!("{}{prefix}\": {cause}", words::SEALED))
+    fn from(error: SealError) -> Self {
+        Self::Sealed(error)
     }
 }
 
@@ -174,7 +197,7 @@ impl ClientError {
 
     /// Nothing was sent, because that could have published a secret.
     pub(crate) fn withheld(reason: impl std::fmt::Display) -> Self {
-        Self::Invalid(format!("{}{reason}", words::WITHHELD))
+        Self::Withheld(reason.to_string())
     }
 
     /// The request was executed, but its answer is lost: replicas keep answers only for a limited time.
@@ -184,42 +207,28 @@ impl ClientError {
         ))
     }
 
-    /// A call could not be served in time, although `connected` replicas are a quorum.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn not_sent(connected: usize, of: usize, needed: usize) -> Self {
-        let why = words::NOT_SENT.to_owned();
-        Self::Unreachable { answered: connected, of, needed, unknown: false, why }
-    }
-
     /// This failure for a write that had been sent, and whose outcome is therefore unknown.
     pub(crate) fn in_flight(self) -> Self {
-        if let Self::Rejected { reason, foreign } = self {
-            return Self::Rejected { reason: reason + words::IN_FLIGHT, foreign };
+        if let Self::Rejected { reason, foreign, .. } = self {
+            return Self::Rejected { reason, foreign, unknown: true };
         }
-        Self::Answer(format!("{self}{}", words::IN_FLIGHT))
+        Self::Answer(format!("{self}{IN_FLIGHT}"))
     }
 
     /// The kind of this error.
     #[must_use]
     pub fn kind(&self) -> ErrorKind {
         match self {
-            Self::Unreachable { unknown: true, .. } | Self::SessionClosed | Self::Answer(_) => {
-                ErrorKind::OutcomeUnknown
-            }
-            Self::Unreachable { why, .. } if why == words::NOT_SENT => ErrorKind::NotSent,
+            Self::Unreachable { unknown: true, .. }
+            | Self::Rejected { unknown: true, .. }
+            | Self::SessionClosed
+            | Self::Answer(_) => ErrorKind::OutcomeUnknown,
             Self::Unreachable { unknown: false, .. } => ErrorKind::Unreachable,
+            Self::NotSent => ErrorKind::NotSent,
             Self::Refused(_) => ErrorKind::Refused,
-            Self::Rejected { reason, .. } if reason.ends_with(words::IN_FLIGHT) => {
-                ErrorKind::OutcomeUnknown
-            }
-            Self::Rejected { .. } => ErrorKind::Rejected,
-            Self::Invalid(text) if text.starts_with(words::WENT_BACK) => ErrorKind::LedgerWentBack,
-            Self::Invalid(text)
-                if [words::SEALED, words::WITHHELD].iter().any(|it| text.starts_with(it)) =>
-            {
-                ErrorKind::Sealed
-            }
+            Self::Rejected { unknown: false, .. } => ErrorKind::Rejected,
+            Self::WentBack(_) => ErrorKind::LedgerWentBack,
+            Self::Sealed(_) | Self::Withheld(_) => ErrorKind::Sealed,
             Self::Invalid(_) => ErrorKind::Invalid,
             Self::Config(_) | Self::Home { .. } => ErrorKind::Home,
             Self::HomeBusy(_) => ErrorKind::Busy,
@@ -232,9 +241,13 @@ impl ClientError {
     #[must_use]
     pub fn exit_code(&self) -> ExitCode {
         match self {
-            Self::Unreachable { .. } => ExitCode::Unreachable,
+            Self::Unreachable { .. } | Self::NotSent => ExitCode::Unreachable,
             Self::Refused(_) | Self::Rejected { foreign: false, .. } => ExitCode::Refused,
-            Self::Invalid(_) | Self::Rejected { foreign: true, .. } => ExitCode::InvalidInput,
+            Self::Invalid(_)
+            | Self::Sealed(_)
+            | Self::Withheld(_)
+            | Self::WentBack(_)
+            | Self::Rejected { foreign: true, .. } => ExitCode::InvalidInput,
             Self::SessionClosed | Self::Answer(_) | Self::HomeBusy(_) | Self::Stopped => {
                 ExitCode::Error
             }
@@ -337,17 +350,18 @@ mod tests {
 
     fn went_back() -> ClientError {
         let (proven, found) = (Sequence(9), Sequence(7));
-        crate::LedgerWentBack { proven, found, file: PathBuf::new() }.error()
+        LedgerWentBack { proven, found, file: PathBuf::new() }.into()
     }
 
     #[test]
     fn each_failure_has_its_kind_and_its_exit_code() {
         use ErrorKind as Kind;
-        let rejected = |foreign| ClientError::Rejected { reason: String::new(), foreign };
+        let rejected =
+            |foreign| ClientError::Rejected { reason: String::new(), foreign, unknown: false };
         let io = || io::Error::other("x");
         for (error, kind, code) in [
             (unreachable(false), Kind::Unreachable, ExitCode::Unreachable),
-            (ClientError::not_sent(4, 4, 2), Kind::NotSent, ExitCode::Unreachable),
+            (ClientError::NotSent, Kind::NotSent, ExitCode::Unreachable),
             (unreachable(true), Kind::OutcomeUnknown, ExitCode::Unreachable),
             (ClientError::Refused(Refusal::NotRegistered), Kind::Refused, ExitCode::Refused),
             (rejected(false), Kind::Rejected, ExitCode::Refused),
@@ -356,6 +370,8 @@ mod tests {
             (rejected(true).in_flight(), Kind::OutcomeUnknown, ExitCode::InvalidInput),
             (ClientError::Invalid(String::new()), Kind::Invalid, ExitCode::InvalidInput),
             (Cause::Sorted.under("a/").into(), Kind::Sealed, ExitCode::InvalidInput),
+            (ClientError::withheld("x"), Kind::Sealed, ExitCode::InvalidInput),
+            (Withheld::Opened.into(), Kind::Invalid, ExitCode::InvalidInput),
             (went_back(), Kind::LedgerWentBack, ExitCode::InvalidInput),
             (went_back().in_flight(), Kind::OutcomeUnknown, ExitCode::Error),
             (ConfigError::Option(String::new()).into(), Kind::Home, ExitCode::InvalidInput),
@@ -371,8 +387,9 @@ mod tests {
     }
 
     #[test]
-    fn a_text_that_only_quotes_the_words_of_a_kind_does_not_get_it() {
-        let quoting = format!("the key `{}` is too long", went_back());
-        assert_eq!(ClientError::Invalid(quoting).kind(), ErrorKind::Invalid);
+    fn the_text_of_an_error_does_not_decide_its_kind() {
+        assert_eq!(ClientError::Invalid(went_back().to_string()).kind(), ErrorKind::Invalid);
+        let (reason, foreign) = (IN_FLIGHT.to_owned(), false);
+        assert!(!ClientError::Rejected { reason, foreign, unknown: false }.is_unknown());
     }
 }

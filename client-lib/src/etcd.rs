@@ -44,7 +44,8 @@ mod tests {
 
     #[test]
     fn a_write_that_may_have_run_is_never_reported_as_refused() {
-        let rejected = || ClientError::Rejected { reason: "revoked".into(), foreign: false };
+        let rejected =
+            || ClientError::Rejected { reason: "revoked".into(), foreign: false, unknown: false };
         let reported = |error| ClusterError::from(CallFailure::Client(error));
         assert!(matches!(reported(rejected()), ClusterError::Rejected(_)));
         let lost = ClientError::Answer(String::new());

@@ -242,14 +242,11 @@ pub use calls::{CallFailure, Called};
 pub use client::{Client, Committed, DetailedStatus, ReplicaStatus, Swapped};
 pub use conclave_config::home::client_config::ClientHome;
 pub use conclave_consensus::clients::client::watch::{Update, WatchId, WatchOptions};
-pub use conclave_consensus::clients::lock::{
-    Fence, FenceError, FencingToken, TokenError, VerifiedToken,
-};
-pub use error::{ClientError, ErrorKind};
+pub use conclave_consensus::clients::lock::{Fence, FencingToken, TokenError, VerifiedToken};
+pub use error::{ClientError, ErrorKind, LedgerWentBack};
 pub use events::{EventError, Events};
 pub use governing::{GovernError, Governed};
 pub use lease::{KeepAlive, Lease, LeaseLost, TimeToLive};
 pub use listing::Listed;
 pub use lock::{Leaders, Leadership, Lock, LockError};
-pub use proven_height::LedgerWentBack;
 pub use watch::{Changes, WatchControl, WatchError, WatchStream, Watcher};

@@ -13,14 +13,13 @@ use conclave_consensus::clients::client::continuity::Loss;
 use conclave_consensus::common::types::Sequence;
 use conclave_crypto::digest::Digest;
 use serde::{Deserialize, Serialize};
-use std::fmt;
 use std::fs::OpenOptions;
 use std::io::{self, Read as _, Seek as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use crate::error::{ClientError, words::WENT_BACK};
+use crate::error::LedgerWentBack;
 
 /// Bytes that are read of the file; a valid one is far shorter.
 const FILE_BYTES_MAX: u64 = 4096;
@@ -40,40 +39,6 @@ struct Record {
     /// The height at which the ledger was found to lack blocks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     went_back_to: Option<u64>,
-}
-
-/// The ledger has lost blocks that were proven to this process, or to an earlier one of its home.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct LedgerWentBack {
-    /// The highest block that was proven to this home.
-    pub proven: Sequence,
-    /// The height of the ledger that an answer now shows. It may have grown again since the loss.
-    pub found: Sequence,
-    /// The file that records the loss. Removing it accepts the loss for all later clients of the home.
-    pub file: PathBuf,
-}
-
-impl LedgerWentBack {
-    /// The error that every call returns once the ledger has gone back. No retry can succeed.
-    #[doc(hidden)]
-    pub fn error(&self) -> ClientError {
-        ClientError::Invalid(self.to_string())
-    }
-}
-
-impl fmt::Display for LedgerWentBack {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{WENT_BACK}, as after a restore from backups: at block {} it lacked what was proven to this client up to block {}, \
-             so writes may be lost and fencing tokens may repeat; ask the operators, and to accept the loss remove {} and \
-             restart this program and all that rely on it",
-            self.found,
-            self.proven,
-            self.file.display()
-        )
-    }
 }
 
 /// The highest block that was proven to any process of this home, or 0.

@@ -240,7 +240,7 @@ impl Writer {
             }
             Err(error) if error.is_unknown() => _ = results.unknown.insert(key, value),
             // No replica could be reached, so nothing was sent.
-            Err(ClientError::Unreachable { .. }) => {}
+            Err(ClientError::Unreachable { .. } | ClientError::NotSent) => {}
             Err(error) => {
                 results.failed.insert(key, error.to_string());
                 return false;

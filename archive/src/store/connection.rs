@@ -20,8 +20,10 @@ const CONNECT_MAX: Duration = Duration::from_secs(10);
 /// The longest response that is not an object. A page of a listing has a thousand names of at most 1 KiB. Bytes.
 const DOCUMENT_BYTES_MAX: usize = 8 << 20;
 
-/// What the error of a longer response says.
-pub(super) const TOO_LONG: &str = "the store's response is longer than any valid one";
+/// The error of a longer response.
+#[derive(Debug, thiserror::Error)]
+#[error("the store's response is longer than any valid one")]
+pub(super) struct TooLong;
 
 #[derive(Clone, Debug)]
 pub(super) struct Connector {
@@ -69,7 +71,8 @@ impl Connector {
         let bytes_max = if is_object { OBJECT_BYTES_MAX as usize } else { DOCUMENT_BYTES_MAX };
         Ok(response.map(|body| {
             HttpResponseBody::new(Limited::new(body, bytes_max).map_err(|error| {
-                error.downcast().map_or_else(|_| failure(TOO_LONG), |error| *error)
+                let too_long = |_| HttpError::new(HttpErrorKind::Decode, TooLong);
+                error.downcast().map_or_else(too_long, |error| *error)
             }))
         }))
     }

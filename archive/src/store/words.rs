@@ -1,6 +1,6 @@
 //! Says in one sentence why a call has failed, and what to do. A server's own text is left out, since S3 quotes keys and tokens in it.
 
-use super::connection::TOO_LONG;
+use super::connection::TooLong;
 use crate::error::{ArchiveError, Cause};
 use object_store::client::HttpError;
 use std::error::Error;
@@ -162,7 +162,7 @@ fn without_refusal(error: &object_store::Error) -> (Cause, String) {
         unfit("the store does not speak TLS, so its endpoint needs http://")
     } else if why.contains("invalid peer certificate") {
         unfit(&format!("the store's certificate {}", of_certificate(&why)))
-    } else if why == TOO_LONG {
+    } else if chain(error).any(<dyn Error>::is::<TooLong>) {
         unfit(&format!("{why}; {NOT_S3}"))
     } else if chain(error).any(<dyn Error>::is::<HttpError>) {
         (Cause::Unreachable, format!("{why}; check the endpoint, and that the store is running"))

@@ -214,9 +214,9 @@ impl Browser {
             Some((reason.clone(), cause.is_foreign()))
         });
         // A known replica's refusal says more than an unknown key, which may only have been rotated.
-        let rejection = rejections
-            .min_by_key(|(_, foreign)| *foreign)
-            .map(|(reason, foreign)| ClientError::Rejected { reason, foreign }.into());
+        let rejection = rejections.min_by_key(|(_, foreign)| *foreign).map(|(reason, foreign)| {
+            ClientError::Rejected { reason, foreign, unknown: false }.into()
+        });
         let none = if self.client.observes() {
             "cannot reach the observer"
         } else {

@@ -175,7 +175,7 @@ impl Browser {
     /// When no replica serves queries, none of the home's own replicas votes, or [the ledger went back](Client::ledger_went_back).
     pub async fn open(client: &Client) -> Result<Self, BrowseError> {
         if let Some(loss) = client.ledger_went_back() {
-            return Err(loss.error().into());
+            return Err(ClientError::from(loss.clone()).into());
         }
         client.catch_up().await;
         let mut browser = Self::new(client).await?;

@@ -160,10 +160,7 @@ impl Driver {
         match failure {
             Failure::TimedOut { was_sent } => self.unreachable(called, was_sent && writes),
             Failure::Aborted { was_sent } => self.why_aborted(was_sent && writes),
-            Failure::NotSent => {
-                let needed = self.core.members().sizes().f_plus_one();
-                ClientError::not_sent(self.core.connected().count(), self.replicas.len(), needed)
-            }
+            Failure::NotSent => ClientError::NotSent,
             Failure::TooLarge { bytes, limit } => ClientError::Invalid(format!(
                 "the request has {bytes} bytes; at most {limit} are allowed"
             )),
@@ -176,7 +173,7 @@ impl Driver {
 
     fn why_aborted(&self, is_unknown: bool) -> ClientError {
         let error = match (&self.halted, &self.rejection) {
-            (Some(why), _) => why.error(),
+            (Some(why), _) => why.clone().into(),
             (None, Some(rejection)) => rejection.error(),
             (None, None) if is_unknown => {
                 return ClientError::Answer(

@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use super::{Channels, Driver};
-use crate::proven_height::LedgerWentBack;
+use crate::error::LedgerWentBack;
 
 /// The driver's knowledge of the cluster and its own counts.
 #[derive(Debug)]

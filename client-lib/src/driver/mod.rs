@@ -37,8 +37,8 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tracing::warn;
 
 use crate::connection::Inbound;
-use crate::error::ClientError;
-use crate::proven_height::{LedgerWentBack, ProvenHeight};
+use crate::error::{ClientError, LedgerWentBack};
+use crate::proven_height::ProvenHeight;
 use crate::shared_home::SharedHome;
 use crate::socket::Sockets;
 use crate::status::DetailedStatus;

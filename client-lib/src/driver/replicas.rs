@@ -45,7 +45,7 @@ impl Rejection {
     pub(super) fn error(&self) -> ClientError {
         match self {
             Self::ByReplicas { reason, foreign } => {
-                ClientError::Rejected { reason: reason.clone(), foreign: *foreign }
+                ClientError::Rejected { reason: reason.clone(), foreign: *foreign, unknown: false }
             }
             Self::NoOwnVoter(why) => ConfigError::Option(why.clone()).into(),
         }

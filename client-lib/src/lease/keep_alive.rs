@@ -160,6 +160,7 @@ fn is_temporary(failure: &CallFailure) -> bool {
         failure,
         CallFailure::Client(
             ClientError::Unreachable { .. }
+                | ClientError::NotSent
                 | ClientError::SessionClosed
                 | ClientError::Answer(_)
                 | ClientError::HomeBusy(_)

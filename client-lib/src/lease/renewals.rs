@@ -131,10 +131,14 @@ fn copy_error(error: &ClientError) -> ClientError {
         ClientError::Unreachable { answered, of, needed, unknown, ref why } => {
             ClientError::Unreachable { answered, of, needed, unknown, why: why.clone() }
         }
+        ClientError::NotSent => ClientError::NotSent,
+        ClientError::Sealed(ref error) => error.clone().into(),
+        ClientError::Withheld(ref why) => ClientError::withheld(why),
+        ClientError::WentBack(ref loss) => loss.clone().into(),
         ClientError::SessionClosed => ClientError::SessionClosed,
         ClientError::Refused(ref refusal) => ClientError::Refused(refusal.clone()),
-        ClientError::Rejected { ref reason, foreign } => {
-            ClientError::Rejected { reason: reason.clone(), foreign }
+        ClientError::Rejected { ref reason, foreign, unknown } => {
+            ClientError::Rejected { reason: reason.clone(), foreign, unknown }
         }
         ClientError::Config(ConfigError::Key(KeyError::Signing(ref error))) => error.clone().into(),
         ClientError::Invalid(_) | ClientError::Config(_) => ClientError::Invalid(error.to_string()),

@@ -2,7 +2,7 @@
 
 use conclave_consensus::clients::client::watch::WatchOptions;
 use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::clients::lock::{Claim, Standing, try_token_text};
+use conclave_consensus::clients::lock::{Claim, Standing, token_text};
 use conclave_consensus::clients::receipt::Receipt;
 use conclave_consensus::execution::kv::call::{
     Call, CallError, Delete, KeyRange, LeaseCall, Range, Revision,
@@ -190,7 +190,7 @@ impl Contender {
     ) -> Result<Acquired, LockError> {
         let text = creation
             .zip(receipt(held))
-            .map(|(created, held)| try_token_text(created, held, self.client.secret_key()))
+            .map(|(created, held)| token_text(created, held, self.client.secret_key()))
             .transpose()
             .map_err(|error| CallFailure::Client(error.into()))?;
         Ok(Acquired { token, receipt: text.map(String::into_bytes), revision: held.revision })
@@ -287,7 +287,7 @@ pub(super) async fn retrying<T, F: Future<Output = Result<T, CallFailure>>>(
 ) -> Result<T, CallFailure> {
     loop {
         match read().await {
-            Err(CallFailure::Client(ClientError::Unreachable { .. })) => {}
+            Err(CallFailure::Client(ClientError::Unreachable { .. } | ClientError::NotSent)) => {}
             result => return result,
         }
     }

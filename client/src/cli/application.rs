@@ -110,7 +110,7 @@ impl Lookup {
                 }
                 // Exit code 4 would say that the call itself was refused.
                 Err(error) if error.exit_code() == ExitCode::Refused => {
-                    Err(Failure::invalid(Failure::from(error).message))
+                    Err(Failure { code: ExitCode::InvalidInput, ..error.into() })
                 }
                 Err(error) => Err(error.into()),
             }
@@ -243,7 +243,10 @@ impl From<ApplicationError> for Failure {
         let is_unlisted =
             matches!(&error, ApplicationError::Refused(it) if it.reply == Reason::Unknown);
         let advice = if is_unlisted { "; `conclave applications` lists them" } else { "" };
-        Self::new(error.exit_code(), format!("{error}{advice}"))
+        Self {
+            is_unknown: error.is_unknown(),
+            ..Self::new(error.exit_code(), format!("{error}{advice}"))
+        }
     }
 }
 

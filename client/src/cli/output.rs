@@ -30,12 +30,20 @@ pub struct Failure {
     pub code: ExitCode,
     /// The message for stderr.
     pub message: String,
+    /// Whether the request may have taken effect, which the exit code does not tell.
+    pub is_unknown: bool,
 }
 
 impl Failure {
     /// A failure with this exit code and message.
     pub fn new(code: ExitCode, message: impl Into<String>) -> Self {
-        Self { code, message: message.into() }
+        Self { code, message: message.into(), is_unknown: false }
+    }
+
+    /// The same failure with another message, which is made from the present one.
+    #[must_use]
+    pub fn map_message(self, reword: impl FnOnce(String) -> String) -> Self {
+        Self { message: reword(self.message), ..self }
     }
 
     /// A failure because of invalid input.
@@ -51,25 +59,27 @@ impl Failure {
 
 impl From<ClientError> for Failure {
     fn from(error: ClientError) -> Self {
-        Self::new(error.exit_code(), error.to_string())
+        Self { is_unknown: error.is_unknown(), ..Self::new(error.exit_code(), error.to_string()) }
     }
 }
 
 impl From<CallFailure> for Failure {
     fn from(error: CallFailure) -> Self {
-        Self::new(error.exit_code(), error.to_string())
+        Self { is_unknown: error.is_unknown(), ..Self::new(error.exit_code(), error.to_string()) }
     }
 }
 
 impl From<LockError> for Failure {
     fn from(error: LockError) -> Self {
-        Self::new(error.exit_code(), error.to_string())
+        let is_unknown = matches!(&error, LockError::Call(it) if it.is_unknown());
+        Self { is_unknown, ..Self::new(error.exit_code(), error.to_string()) }
     }
 }
 
 impl From<GovernError> for Failure {
     fn from(error: GovernError) -> Self {
-        Self::new(error.exit_code(), error.to_string())
+        let is_unknown = matches!(&error, GovernError::Client(it) if it.is_unknown());
+        Self { is_unknown, ..Self::new(error.exit_code(), error.to_string()) }
     }
 }
 

@@ -202,6 +202,9 @@ impl From<ClientError> for Failed {
             ClientError::Refused(_)
                 | ClientError::Rejected { .. }
                 | ClientError::Invalid(_)
+                | ClientError::Sealed(_)
+                | ClientError::Withheld(_)
+                | ClientError::WentBack(_)
                 | ClientError::Stopped
                 | ClientError::SessionClosed
         );

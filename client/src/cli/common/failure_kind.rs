@@ -7,13 +7,24 @@ use serde_json::{Value, json};
 use super::Common;
 use crate::cli::output::Failure;
 
-/// The words for an interrupt while a write is in flight.
-pub(super) const UNKNOWN: &str =
-    "the outcome is unknown: the request may have taken effect or may still";
+/// What a command leaves behind if it ends early.
+#[derive(Debug, Clone)]
+pub(super) enum Unfinished {
+    /// Its one write may be in flight.
+    Write,
+    /// Some of its requests may have taken effect, and these words say how to go on.
+    Steps(String),
+}
 
-/// The library says this of an unknown outcome whose exit code also has other causes. [`Failure`] is released, and cannot get a
-/// field for that.
-const MAY_HAVE_RUN: &str = "may have taken effect";
+impl Unfinished {
+    /// The words for the message that reports an interrupt.
+    pub(super) fn words(&self) -> &str {
+        match self {
+            Self::Write => "the outcome is unknown: the request may have taken effect or may still",
+            Self::Steps(advice) => advice,
+        }
+    }
+}
 
 impl Common {
     /// The line that `-w json` prints for a failure.
@@ -22,15 +33,16 @@ impl Common {
         merged([json, json!(self.details.get())])
     }
 
-    fn kind_of(&self, Failure { code, message }: &Failure) -> &'static str {
-        let may_have_run = message.contains(MAY_HAVE_RUN);
-        match (self.written.get(), self.if_interrupted.get().map(String::as_str), code) {
+    fn kind_of(&self, failure: &Failure) -> &'static str {
+        match (self.written.get(), self.if_interrupted.get(), failure.code) {
             (Some(Some(_)), ..) => "executed",
-            (None, Some(UNKNOWN), ExitCode::Error) => "outcome_unknown",
-            (None, Some(UNKNOWN), _) | (None, None, ExitCode::Unreachable) if may_have_run => {
+            (None, Some(Unfinished::Write), ExitCode::Error) => "outcome_unknown",
+            (None, Some(Unfinished::Write), _) | (None, None, ExitCode::Unreachable)
+                if failure.is_unknown =>
+            {
                 "outcome_unknown"
             }
-            (None, Some(advice), _) if advice != UNKNOWN => "unfinished",
+            (None, Some(Unfinished::Steps(_)), _) => "unfinished",
             (.., ExitCode::Unreachable) => "unavailable",
             (.., ExitCode::InvalidInput | ExitCode::Usage) => "invalid",
             (.., ExitCode::Refused) => "refused",
@@ -63,7 +75,10 @@ mod tests {
             assert_eq!(common.kind_of(&error.into()), "outcome_unknown");
         }
         assert_eq!(common.kind_of(&unreachable(false).into()), "unavailable");
+        let quoting = Failure::invalid(format!("the key `{}` is too long", unreachable(true)));
+        assert_eq!(common.kind_of(&quoting), "invalid");
         common.wrote_nothing();
-        assert_eq!(common.kind_of(&Failure::new(ExitCode::Refused, UNKNOWN)), "refused");
+        let refused = Failure { code: ExitCode::Refused, ..unreachable(true).into() };
+        assert_eq!(common.kind_of(&refused), "refused");
     }
 }

@@ -20,6 +20,7 @@ pub(crate) use streams::{
     print_aside, read_file, read_stdin, text_of, while_read, write_out, write_value,
 };
 
+use self::failure_kind::Unfinished;
 use clap::Args;
 use conclave_client_lib::client::Client;
 use conclave_client_lib::text::{insert_bytes, parse_duration};
@@ -62,9 +63,9 @@ pub(super) struct Common {
     /// Whether the arguments contain a `--`. If they do, no value is taken for a mistyped option.
     #[arg(skip)]
     pub(super) separated: bool,
-    /// Words to add to the message that reports an interrupt.
+    /// What the message that reports an interrupt has to add.
     #[arg(skip)]
-    if_interrupted: OnceLock<String>,
+    if_interrupted: OnceLock<Unfinished>,
     /// Words that say that the command's write is final; `None` if the answer is that nothing was written.
     #[arg(skip)]
     written: OnceLock<Option<String>>,
@@ -175,12 +176,12 @@ impl Common {
 
     /// Adds these words to the message that reports an interrupt. Only the first call has an effect.
     pub(super) fn if_interrupted(&self, words: impl Into<String>) {
-        self.if_interrupted.get_or_init(|| words.into());
+        self.if_interrupted.get_or_init(|| Unfinished::Steps(words.into()));
     }
 
     /// Makes the message that reports an interrupt say that the outcome of the write is unknown.
     pub(super) fn writes(&self) {
-        self.if_interrupted(failure_kind::UNKNOWN);
+        self.if_interrupted.get_or_init(|| Unfinished::Write);
     }
 
     /// Notes that the command's write is final. If the command fails after that, for example because it cannot print the
@@ -212,7 +213,7 @@ impl Common {
     ) -> Result<ExitCode, Failure> {
         let interrupted = || {
             let words = self.if_interrupted.get().filter(|_| self.written.get().is_none());
-            let words = words.map(|words| format!("; {words}"));
+            let words = words.map(|it| format!("; {}", it.words()));
             let message = format!("interrupted{}", words.unwrap_or_default());
             Failure::new(ExitCode::Interrupted, message)
         };

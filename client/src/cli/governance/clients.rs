@@ -171,10 +171,9 @@ impl Add {
         if let Some(naming) = naming {
             let client = common.connect()?;
             closing(&client, ask::send(&client, &naming)).await.map_err(|failure| {
-                Failure::new(
-                    failure.code,
-                    format!("the client was added, but needs `clients name`: {failure}"),
-                )
+                failure.map_message(|why| {
+                    format!("the client was added, but needs `clients name`: {why}")
+                })
             })?;
         }
         Ok(ExitCode::Ok)

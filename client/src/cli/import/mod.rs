@@ -395,6 +395,7 @@ where
 }
 
 fn failure(file: &Path, checkpoint: &Checkpoint, stopped: &Stopped, mixed: bool) -> Failure {
+    let is_unknown = matches!(stopped, Stopped::Transaction { error, .. } | Stopped::Note { error, .. } if error.is_unknown());
     let (code, advice) = match stopped {
         Stopped::Record(_) if mixed => (
             ExitCode::InvalidInput,
@@ -430,7 +431,7 @@ fn failure(file: &Path, checkpoint: &Checkpoint, stopped: &Stopped, mixed: bool)
             (ExitCode::Error, "wait for it to end, or give one of them another --name".to_owned())
         }
     };
-    Failure::new(code, format!("{}: {stopped}\n  {advice}", file.display()))
+    Failure { code, message: format!("{}: {stopped}\n  {advice}", file.display()), is_unknown }
 }
 
 /// The field `key_column` of the JSON output.

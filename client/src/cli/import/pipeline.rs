@@ -436,7 +436,7 @@ mod tests {
         fn run(&mut self, transaction: &Transaction) -> Answer {
             self.runs += 1;
             if self.not_sent == Some(self.runs) {
-                return Err(ClientError::not_sent(4, 4, 2));
+                return Err(ClientError::NotSent);
             }
             let closes = self.closes.take_if(|(run, _)| *run == self.runs);
             if closes.is_some_and(|(_, runs)| !runs) {

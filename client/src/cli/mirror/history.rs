@@ -163,7 +163,7 @@ impl<'a> Historian<'a> {
         } else if let Some((first, last)) = self.table.sealed_blocks().await? {
             // They are read from the ledger, since whoever can write the table could plant an envelope there.
             match self.copy(browser, self.selection(Place::start_of(first), last), None).await {
-                Err(Error::Fatal(Failure { code: ExitCode::Error, message })) => {
+                Err(Error::Fatal(Failure { code: ExitCode::Error, message, .. })) => {
                     warn(&format!("the sealed rows stay as they are: {message}"))
                 }
                 copied => copied?,

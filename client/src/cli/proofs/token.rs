@@ -3,9 +3,7 @@
 use clap::{Args, Subcommand};
 use conclave_client_lib::text::insert_bytes;
 use conclave_config::{ExitCode, genesis};
-use conclave_consensus::clients::lock::{
-    Fence, FenceError, FencingToken, TokenError, VerifiedToken,
-};
+use conclave_consensus::clients::lock::{Fence, FencingToken, TokenError, VerifiedToken};
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::execution::kv::call::Revision;
 use serde_json::{Map, Value, json};
@@ -78,7 +76,7 @@ impl Verify {
             fence.pin(read_text(path)?.as_bytes()).map_err(|error| not_proven(path, error))?;
         }
         fence.verify(read_text(&self.receipt)?.as_bytes()).map_err(|error| {
-            if matches!(error, FenceError::Token(TokenError::Receipt(_))) {
+            if matches!(error, TokenError::Receipt(_)) {
                 return not_proven(&self.receipt, error);
             }
             Failure::new(ExitCode::Error, error.to_string())

@@ -101,7 +101,7 @@ impl View {
         tokio::select! {
             served = page.serve(client.clone(), None) => served?,
             // Open pages would go on showing keys and blocks that are gone.
-            why = client.halted() => return Err(why.error().into()),
+            why = client.halted() => return Err(conclave_client_lib::ClientError::from(why).into()),
         }
         Ok(ExitCode::Ok)
     }

@@ -48,13 +48,27 @@ pub struct VerifiedToken {
     pub signers_replaced: Option<Sequence>,
 }
 
-/// Why [`Fence::verify`] refuses a token.
+/// Why a token is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum FenceError {
-    /// The text proves no token of this lock, or a stale one.
+pub enum TokenError {
+    /// The receipt is damaged, forged, or of another cluster.
     #[error(transparent)]
-    Token(#[from] TokenError),
+    Receipt(#[from] ReceiptError),
+    /// The receipt is of another lock, or of a request that claims none.
+    #[error("the receipt is not that of a claim on this lock")]
+    NotAClaim,
+    /// The claim was waiting, or had been removed.
+    #[error("the receipt shows a claim that did not hold the lock")]
+    NotTheHolder,
+    /// A later holder is known.
+    #[error("token {token} is stale: the lock has passed to the holder of token {highest}")]
+    Stale {
+        /// The token of the receipt.
+        token: Revision,
+        /// The highest token that was seen.
+        highest: Revision,
+    },
     /// A bare receipt of cluster version 3 or later.
     #[error(
         "the receipt lacks the holder's signature, which cluster version 3 requires; the holder must present its token \
@@ -82,29 +96,6 @@ pub enum FenceError {
         token: Revision,
         /// The height of the change.
         changed: Sequence,
-    },
-}
-
-/// Why a token is refused.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum TokenError {
-    /// The receipt is damaged, forged, or of another cluster. [`Fence::admit`] also reports in this way the reasons
-    /// that only [`FenceError`] has.
-    #[error(transparent)]
-    Receipt(#[from] ReceiptError),
-    /// The receipt is of another lock, or of a request that claims none.
-    #[error("the receipt is not that of a claim on this lock")]
-    NotAClaim,
-    /// The claim was waiting, or had been removed.
-    #[error("the receipt shows a claim that did not hold the lock")]
-    NotTheHolder,
-    /// A later holder is known.
-    #[error("token {token} is stale: the lock has passed to the holder of token {highest}")]
-    Stale {
-        /// The token of the receipt.
-        token: Revision,
-        /// The highest token that was seen.
-        highest: Revision,
     },
 }
 
@@ -149,20 +140,22 @@ impl Fence {
     /// Checks as [`Self::admit`] does, but leaves the fence unchanged, and tells how well the token is proven.
     ///
     /// # Errors
-    /// [`FenceError`] that names what fails first.
-    pub fn verify(&self, text: &[u8]) -> Result<VerifiedToken, FenceError> {
+    /// As [`Self::admit`].
+    pub fn verify(&self, text: &[u8]) -> Result<VerifiedToken, TokenError> {
         let text = as_text(text)?;
         let file = TokenFile::from_json(text)?;
         let token = match &file {
             Some(file) => self.verify_signed(file)?,
             None => self.verify_bare(text)?,
         };
-        let token = token.at_least(self.highest)?;
+        if token.revision < self.highest {
+            return Err(TokenError::Stale { token: token.revision, highest: self.highest });
+        }
         // A holder that was admitted before the change goes on. But with a higher token, former members could fence
         // out every holder for ever.
         let signers_replaced = self.members_changed().filter(|changed| token.height <= *changed);
         if let Some(changed) = signers_replaced.filter(|_| token.revision > self.highest) {
-            return Err(FenceError::FormerMembers { token: token.revision, changed });
+            return Err(TokenError::FormerMembers { token: token.revision, changed });
         }
         Ok(VerifiedToken { token, is_signed: file.is_some(), signers_replaced })
     }
@@ -178,7 +171,7 @@ impl Fence {
         self.pins.iter().filter_map(|pin| Some(pin.epochs().last()?.header.height)).max()
     }
 
-    fn verify_signed(&self, file: &TokenFile) -> Result<FencingToken, FenceError> {
+    fn verify_signed(&self, file: &TokenFile) -> Result<FencingToken, TokenError> {
         let held = file.held.verify_pinned(&self.genesis, &self.pins)?;
         let (token, stamp) = read_token(&held, &self.name)?;
         // A claim may wait through changes of members, so former members may attest its creation. The stamp and the
@@ -191,15 +184,15 @@ impl Fence {
         let is_creation = stamp == Some(created.height)
             && ProvenCall::of(&created).is_some_and(|it| it.has_put(&token.key, token.revision));
         if !is_creation && !mistake!("token-without-creation") {
-            return Err(FenceError::NotTheCreation);
+            return Err(TokenError::NotTheCreation);
         }
         if !file.is_signed_by_creator() && !mistake!("token-signed-by-anybody") {
-            return Err(FenceError::Signature);
+            return Err(TokenError::Signature);
         }
         Ok(FencingToken { client: created.request.client, ..token })
     }
 
-    fn verify_bare(&self, text: &str) -> Result<FencingToken, FenceError> {
+    fn verify_bare(&self, text: &str) -> Result<FencingToken, TokenError> {
         let receipt = Receipt::from_json(text)?;
         // The token rests on the attestations alone, but no verifier accepts a file that is false in part.
         if let certified @ AnyReceipt::Certified(_) = AnyReceipt::from_json(text)? {
@@ -208,52 +201,12 @@ impl Fence {
         let (token, stamp) =
             read_token(&receipt.verify_pinned(&self.genesis, &self.pins)?, &self.name)?;
         if stamp.is_some() && !mistake!("token-is-a-bare-receipt") {
-            return Err(FenceError::Unsigned);
+            return Err(TokenError::Unsigned);
         }
         if self.is_strict {
-            return Err(FenceError::Strict);
+            return Err(TokenError::Strict);
         }
         Ok(token)
-    }
-}
-
-impl FencingToken {
-    /// The token that a receipt proves for the lock `name`, whoever presents it.
-    ///
-    /// # Errors
-    /// [`TokenError::NotAClaim`] or [`TokenError::NotTheHolder`].
-    #[deprecated(
-        note = "it cannot see the holder's signature, so any client can pass for the holder; use `Fence`"
-    )]
-    pub fn of(receipt: &VerifiedReceipt, name: &[u8]) -> Result<Self, TokenError> {
-        read_token(receipt, name).map(|(token, _)| token)
-    }
-
-    /// The same token, unless it is lower than the highest one that was seen.
-    ///
-    /// # Errors
-    /// [`TokenError::Stale`].
-    pub fn at_least(self, highest: Revision) -> Result<Self, TokenError> {
-        if self.revision < highest {
-            return Err(TokenError::Stale { token: self.revision, highest });
-        }
-        Ok(self)
-    }
-}
-
-impl From<ReceiptError> for FenceError {
-    fn from(error: ReceiptError) -> Self {
-        Self::Token(error.into())
-    }
-}
-
-/// Released programs may match on all variants of [`TokenError`], so it gains none.
-impl From<FenceError> for TokenError {
-    fn from(error: FenceError) -> Self {
-        if let FenceError::Token(error) = error {
-            return error;
-        }
-        ReceiptError::Text(error.to_string()).into()
     }
 }
 
@@ -262,7 +215,7 @@ fn as_text(bytes: &[u8]) -> Result<&str, ReceiptError> {
 }
 
 /// The token of the key that a receipt shows as the holder of the lock `name`, and the stamp of its call.
-fn read_token(
+pub(super) fn read_token(
     receipt: &VerifiedReceipt,
     name: &[u8],
 ) -> Result<(FencingToken, Option<Sequence>), TokenError> {

@@ -61,7 +61,7 @@ fn signed(created: &Receipt, held: &Receipt, client: u8) -> String {
     TokenFile::sign(created.clone(), held.clone(), &key(client)).to_json()
 }
 
-fn verify(fence: &Fence, text: &str) -> Result<Revision, FenceError> {
+fn verify(fence: &Fence, text: &str) -> Result<Revision, TokenError> {
     fence.verify(text.as_bytes()).map(|it| it.token.revision)
 }
 
@@ -88,7 +88,7 @@ fn a_signed_token_names_its_holder_and_fences_out_the_one_before() {
     let (mut store, mut fence) = (version_3(), fence().strict());
     let (first, old, receipt) = enqueue(&mut store, ADMIN, 1);
     let (second, new, created) = enqueue(&mut store, WRITER, 2);
-    let first_text = token_text(receipt.clone(), receipt, &key(ADMIN));
+    let first_text = token_text(receipt.clone(), receipt, &key(ADMIN)).unwrap();
     assert_eq!(fence.admit(first_text.as_bytes()).unwrap().revision, old);
     let waiting = signed(&created, &created, WRITER);
     assert_eq!(fence.admit(waiting.as_bytes()), Err(TokenError::NotTheHolder));
@@ -108,13 +108,13 @@ fn a_bystander_gets_no_token_by_reading_putting_or_fetching() {
     let read = run(&mut store, ADMIN, &claim.inspect(token));
     let put = run(&mut store, ADMIN, &claim.enqueue(b"mine"));
     for own in [&read, &put] {
-        assert_eq!(verify(&fence, &signed(own, own, ADMIN)), Err(FenceError::NotTheCreation));
-        assert_eq!(verify(&fence, &signed(own, &fetched, ADMIN)), Err(FenceError::NotTheCreation));
+        assert_eq!(verify(&fence, &signed(own, own, ADMIN)), Err(TokenError::NotTheCreation));
+        assert_eq!(verify(&fence, &signed(own, &fetched, ADMIN)), Err(TokenError::NotTheCreation));
     }
     for held in [&read, &put, &fetched] {
-        assert_eq!(verify(&fence, &signed(&fetched, held, ADMIN)), Err(FenceError::Signature));
-        assert_eq!(verify(&fence, &held.to_json()), Err(FenceError::Unsigned));
-        assert!(matches!(fence.admit(held.to_json().as_bytes()), Err(TokenError::Receipt(_))));
+        assert_eq!(verify(&fence, &signed(&fetched, held, ADMIN)), Err(TokenError::Signature));
+        assert_eq!(verify(&fence, &held.to_json()), Err(TokenError::Unsigned));
+        assert_eq!(fence.admit(held.to_json().as_bytes()), Err(TokenError::Unsigned));
     }
     assert_eq!(fence.highest(), Revision(0));
 }
@@ -126,11 +126,11 @@ fn without_a_stamp_no_call_passes_for_the_creation() {
     // Former members could forge a creation at any height of their time.
     assert_eq!(
         verify(&fence(), &signed(&created, &created, WRITER)),
-        Err(FenceError::NotTheCreation)
+        Err(TokenError::NotTheCreation)
     );
     for call in [claim.inspect(token), claim.enqueue(b"mine")] {
         let own = run(&mut store, ADMIN, &call);
-        assert_eq!(verify(&fence(), &signed(&own, &own, ADMIN)), Err(FenceError::NotTheCreation));
+        assert_eq!(verify(&fence(), &signed(&own, &own, ADMIN)), Err(TokenError::NotTheCreation));
     }
 }
 
@@ -140,13 +140,13 @@ fn a_signature_does_not_carry_over_to_another_receipt() {
     let (claim, token, created) = enqueue(&mut store, WRITER, 1);
     let mut file = TokenFile::sign(created.clone(), created, &key(WRITER));
     file.held = run(&mut store, ADMIN, &claim.inspect(token));
-    assert_eq!(verify(&fence(), &file.to_json()), Err(FenceError::Signature));
+    assert_eq!(verify(&fence(), &file.to_json()), Err(TokenError::Signature));
 }
 
 #[test]
 fn kept_values_and_the_other_branch_neither_hide_nor_fake_a_stamp() {
     for (mut store, expected) in
-        [(Store::switched(), Ok(())), (version_3(), Err(FenceError::Unsigned))]
+        [(Store::switched(), Ok(())), (version_3(), Err(TokenError::Unsigned))]
     {
         store.put("other", [0; 8]);
         let (claim, ..) = enqueue(&mut store, WRITER, 1);
@@ -168,16 +168,16 @@ fn a_holder_from_before_the_switch_has_a_bare_receipt_and_its_waiter_signs() {
     let mut store = Store::switched();
     let (first, _, receipt) = enqueue(&mut store, ADMIN, 1);
     let (second, token, created) = enqueue(&mut store, WRITER, 2);
-    let bare = token_text(receipt.clone(), receipt.clone(), &key(ADMIN));
+    let bare = token_text(receipt.clone(), receipt.clone(), &key(ADMIN)).unwrap();
     assert_eq!(bare, receipt.to_json());
     assert!(!fence().verify(bare.as_bytes()).unwrap().is_signed);
-    assert_eq!(verify(&fence().strict(), &bare), Err(FenceError::Strict));
+    assert_eq!(verify(&fence().strict(), &bare), Err(TokenError::Strict));
 
     store.switch_to(ClusterVersion::THIRD);
     release(&mut store, &first);
     let held = run(&mut store, WRITER, &second.inspect(token));
-    assert_eq!(verify(&fence(), &held.to_json()), Err(FenceError::Unsigned));
-    let text = token_text(created, held, &key(WRITER));
+    assert_eq!(verify(&fence(), &held.to_json()), Err(TokenError::Unsigned));
+    let text = token_text(created, held, &key(WRITER)).unwrap();
     assert_eq!(verify(&fence().strict(), &text), Ok(token));
 }
 
@@ -196,14 +196,13 @@ fn a_pin_lets_no_earlier_members_raise_the_token_but_admits_a_waiter_of_their_ti
         fence
     };
     let (text, changed) = (signed(&receipt, &receipt, ADMIN), link.header.height);
-    let refused = FenceError::FormerMembers { token: old, changed };
+    let refused = TokenError::FormerMembers { token: old, changed };
     assert_eq!(verify(&pinned(old.previous()), &text), Err(refused));
     assert_eq!(pinned(old).verify(text.as_bytes()).unwrap().signers_replaced, Some(changed));
 
     release(&mut store, &first);
     let held = run(&mut store, WRITER, &second.inspect(new));
     let hides_the_change = verify(&pinned(old), &signed(&created, &held, WRITER));
-    let hides_the_change = hides_the_change.map_err(TokenError::from);
     assert!(matches!(hides_the_change, Err(TokenError::Receipt(ReceiptError::Pin { .. }))));
     assert_eq!(verify(&pinned(old), &signed(&created, &after(&link, held), WRITER)), Ok(new));
 }
@@ -221,7 +220,7 @@ fn former_members_cannot_attest_the_creation_of_a_later_key() {
     let backdated = attested(Receipt { header, ..forged });
     assert_eq!(
         verify(&fence(), &signed(&backdated, &held, ADMIN)),
-        Err(FenceError::NotTheCreation)
+        Err(TokenError::NotTheCreation)
     );
 }
 

@@ -26,7 +26,7 @@ use crate::execution::kv::call::{
 };
 
 pub use crate::clients::receipt::token_file::TokenFile;
-pub use fence::{Fence, FenceError, FencingToken, TokenError, VerifiedToken};
+pub use fence::{Fence, FencingToken, TokenError, VerifiedToken};
 
 /// The key with which one contender waits for a lock, and then holds it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -164,16 +164,10 @@ pub fn claimed_in(receipt: &VerifiedReceipt) -> Option<Vec<u8>> {
 
 /// The text that a holder presents to fences: a [`TokenFile`] of these receipts, signed with `key`. Before cluster
 /// version 3 it is the bare receipt `held`, because fences of earlier releases read nothing else.
-#[must_use]
-pub fn token_text(created: Receipt, held: Receipt, key: &SecretKey) -> String {
-    try_token_text(created, held, key).expect("the key is not external")
-}
-
-/// As [`token_text`], for a key that may be external.
 ///
 /// # Errors
 /// When an external key does not sign.
-pub fn try_token_text(
+pub fn token_text(
     created: Receipt,
     held: Receipt,
     key: &SecretKey,

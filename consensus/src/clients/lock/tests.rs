@@ -48,7 +48,6 @@ impl Store {
     }
 
     /// The token that the receipt of this call proves for a lock.
-    #[expect(deprecated, reason = "released programs call it")]
     fn token(&mut self, call: &Call, name: &str) -> Result<Revision, TokenError> {
         let reply = Reply { response: self.run(call), revision: self.revision };
         let body = RequestBody::Submit {
@@ -66,7 +65,7 @@ impl Store {
             timestamp: Timestamp(0),
             attested_by: Vec::new(),
         };
-        FencingToken::of(&receipt, name.as_bytes()).map(|token| token.revision)
+        fence::read_token(&receipt, name.as_bytes()).map(|(token, _)| token.revision)
     }
 }
 

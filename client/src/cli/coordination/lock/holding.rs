@@ -124,7 +124,7 @@ impl Run<'_> {
         let interrupted =
             || Failure::new(ExitCode::Interrupted, format!("interrupted while waiting for {name}"));
         let failed = |error: LockError| {
-            Failure::new(error.exit_code(), format!("cannot acquire {name}: {error}"))
+            Failure::from(error).map_message(|why| format!("cannot acquire {name}: {why}"))
         };
         let contender = tokio::select! {
             contender = self.holding.contend(client, self.name) => contender.map_err(failed)?,

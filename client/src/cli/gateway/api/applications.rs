@@ -190,8 +190,11 @@ impl Api {
             (Kind::Call, Some(key)) if *is_lookup => {
                 check_idempotency_key(key)?;
                 let found = Box::pin(client.look_up_call(application, key)).await;
-                // The request is well formed, so the replicas are too old.
-                if let Err(ApplicationError::Client(ClientError::Invalid(why))) = found {
+                // The request is well formed, so this cluster cannot look it up.
+                if let Err(ApplicationError::Client(
+                    why @ (ClientError::Invalid(_) | ClientError::WentBack(_)),
+                )) = found
+                {
                     return Err(Cause::Unsupported.because(why));
                 }
                 found.transpose().ok_or_else(|| Cause::OutcomeUnknown.because(NO_RECORD))?

@@ -118,7 +118,7 @@ impl Api {
     }
 }
 
-fn problem(Failure { code, message }: Failure) -> Problem {
+fn problem(Failure { code, message, .. }: Failure) -> Problem {
     let cause = if code == ExitCode::InvalidInput {
         Cause::Malformed
     } else if code == ExitCode::Error {

@@ -85,14 +85,16 @@ impl From<ClientError> for Problem {
     fn from(error: ClientError) -> Self {
         #[expect(clippy::wildcard_enum_match_arm, reason = "all else may pass")]
         let cause = match &error {
-            ClientError::Invalid(_) | ClientError::Refused(Refusal::Malformed(_)) => {
-                Cause::Malformed
-            }
+            ClientError::Invalid(_)
+            | ClientError::Sealed(_)
+            | ClientError::Withheld(_)
+            | ClientError::WentBack(_)
+            | ClientError::Refused(Refusal::Malformed(_)) => Cause::Malformed,
             ClientError::Refused(Refusal::TooLarge { .. }) => Cause::TooLarge,
             ClientError::Refused(
                 Refusal::NotRegistered | Refusal::Role { .. } | Refusal::Prefix,
             ) => Cause::Forbidden,
-            ClientError::Rejected { .. } if !error.is_unknown() => Cause::Forbidden,
+            ClientError::Rejected { unknown: false, .. } => Cause::Forbidden,
             _ => Cause::Unavailable,
         };
         cause.because(error)

@@ -52,9 +52,9 @@ async fn replace(
     let is_published = ask::overview(client).await?.configuration.has(ClusterVersion::FIFTH);
     if is_published {
         client.publish_key(signed).await.map_err(ask::explain).map_err(|failure| {
-            let why =
-                format!("the ledger may lack the new key, so run the command again: {failure}");
-            Failure::new(failure.code, why)
+            failure.map_message(|why| {
+                format!("the ledger may lack the new key, so run the command again: {why}")
+            })
         })?;
     }
     let is_own = |it: &Recipient| it.organization == new.organization;
