@@ -7,8 +7,8 @@ use conclave_consensus::clients::receipt::fits_client;
 use conclave_consensus::common::membership::{ClientEntry, Member, Role};
 use conclave_consensus::common::message::SignedRequest;
 use conclave_consensus::common::outcome::Outcome;
+use conclave_consensus::common::rules::Rules;
 use conclave_consensus::common::types::{ClientId, Sequence};
-use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::common::wire;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -270,8 +270,7 @@ impl Browser {
     /// organization, while the genesis and the replicas still list it under its former organization.
     pub(super) fn sent_as_client(&self, request: &SignedRequest, result: &[u8]) -> bool {
         let key = request.key().client;
-        let is_governance =
-            request.operations().is_some_and(|it| ClusterVersion::NEWEST.governs(it));
+        let is_governance = request.operations().is_some_and(|it| Rules::NEWEST.governs(it));
         if !is_governance && !Outcome::is_refusal(result) {
             return true;
         }

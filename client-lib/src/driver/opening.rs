@@ -1,7 +1,7 @@
 //! Opens the core's sessions. Each needs a session file of the home, and the processes of a home open theirs in turn.
 
 use conclave_consensus::clients::client::client_session::{ClientSession, SessionState};
-use conclave_consensus::execution::sessions::open_max;
+use conclave_consensus::common::rules::Rules;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use tracing::{debug, warn};
@@ -114,7 +114,7 @@ impl Driver {
 
     /// The processes that may use the home at once.
     pub(super) fn sessions_max(&self) -> usize {
-        open_max(self.core.settings().version)
+        Rules::of(self.core.settings().version).sessions_max
     }
 
     pub(super) fn hand_on_session(&self) {

@@ -5,6 +5,7 @@
 
 use super::membership::{Genesis, Limits, Member, membership_change_digest};
 use super::message::{Batch, Change, SignedRequest};
+use super::rules::Rules;
 use super::version::ClusterVersion;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::mistake;
@@ -17,7 +18,7 @@ pub const GOVERNANCE_BYTES_MAX: usize = (2 << 20) + (64 << 10);
 /// The version, limits and voters of an epoch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Configuration {
-    /// The rules of execution.
+    /// The version, which decides the [rules](Self::rules) of execution.
     pub version: ClusterVersion,
     /// The limits.
     pub limits: Arc<Limits>,
@@ -86,13 +87,20 @@ impl Configuration {
         next
     }
 
+    /// The rules by which the epoch's blocks are executed.
+    #[must_use]
+    #[inline]
+    pub fn rules(&self) -> Rules {
+        Rules::of(self.version)
+    }
+
     /// Whether members, clients and limits can change.
     #[must_use]
     pub fn is_governed(&self) -> bool {
-        self.version >= ClusterVersion::GOVERNED
+        self.rules().has_governance
     }
 
-    /// Whether the rules of this version hold.
+    /// Whether the cluster has this version or a later one.
     #[must_use]
     pub fn has(&self, version: ClusterVersion) -> bool {
         self.version >= version
@@ -122,7 +130,7 @@ impl Configuration {
     }
 
     fn spares(&self, request: &SignedRequest) -> bool {
-        request.operations().is_some_and(|operations| self.version.governs(operations))
+        request.operations().is_some_and(|operations| self.rules().governs(operations))
             && !mistake!("limits-bind-governance")
     }
 }

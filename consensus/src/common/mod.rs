@@ -9,7 +9,8 @@
 //! [`in_flight`] keeps copies from following their originals, and a request's [`size`] decides how it is treated.
 //! A [`dispute`] says that a ledger may be wrong.
 //!
-//! Operators raise the cluster's [`version`] by consent. From version 2 on, [`tagged`] operations change the
+//! Operators raise the cluster's [`version`] by consent, and with it the [`rules`] of execution.
+//! From version 2 on, [`tagged`] operations change the
 //! [`configuration`] of an epoch, which holds its voters and [`limits`]. A key enters by a [`join`] statement, and the
 //! [`roster`] tells agreement and the transport who takes part. Requests of one client may then share a signature, as
 //! a [`bundle`].
@@ -35,6 +36,7 @@ pub mod quorum;
 mod request;
 pub(crate) mod response_time;
 pub mod roster;
+pub mod rules;
 pub mod salt;
 pub mod size;
 pub mod tagged;

@@ -8,7 +8,6 @@
 use super::kind;
 use super::membership::Member;
 use super::quorum::Faults;
-use super::tagged;
 use super::types::ReplicaId;
 use super::wire;
 use conclave_crypto::digest::Digest;
@@ -20,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// The rules by which a cluster executes its blocks.
+/// The number of the rules by which a cluster executes its blocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct ClusterVersion(pub u32);
@@ -39,16 +38,6 @@ impl ClusterVersion {
     pub const FIFTH: Self = Self(5);
     /// The highest version that this build executes.
     pub const NEWEST: Self = Self::FIFTH;
-
-    /// Whether this version treats these operations as governance.
-    #[must_use]
-    pub fn governs(self, operations: &[u8]) -> bool {
-        match tagged::split(operations) {
-            Some((tagged::GOVERNANCE, _)) => self >= Self::GOVERNED,
-            Some((tagged::EXTENDED_GOVERNANCE, _)) => self >= Self::FOURTH,
-            Some(_) | None => false,
-        }
-    }
 
     /// The capability that a peer's connection must have while this version is in force.
     #[must_use]

@@ -8,6 +8,7 @@ use crate::common::membership::Member;
 use crate::common::message::{Request, RequestBody, SignedRequest};
 use crate::common::quorum::Faults;
 use crate::common::roster::{Roster, Stage};
+use crate::common::rules::Rules;
 use crate::common::types::{ReplicaId, RequestNumber, SessionId, Timestamp};
 use crate::common::version::ClusterVersion;
 use crate::execution::governance::{Notice, Operation};
@@ -46,7 +47,7 @@ impl Notices {
     /// Names the replica's owner. `number` is higher than it was for each earlier owner.
     pub(super) fn set_owner(&mut self, number: u64, owner: Signed<Join>) {
         self.owner_since = if Join::is_for_owner(&owner) {
-            ClusterVersion::THIRD
+            Rules::since(|it| it.has_owner_joins)
         } else {
             ClusterVersion::GOVERNED
         };

@@ -21,6 +21,7 @@ use conclave_consensus::clients::server::reads::Read;
 use conclave_consensus::common::message::{BlockHeader, BlockReplies, Checkpoint, SignedRequest};
 use conclave_consensus::common::outcome::{Found, Outcome};
 use conclave_consensus::common::roster::Roster;
+use conclave_consensus::common::rules::Rules;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::common::{tagged, wire};
@@ -97,7 +98,7 @@ impl Task {
         // A vote may deploy an application, whose code takes as long as it likes, and a change of the seals is synced.
         let may_take_long = |request: &Arc<SignedRequest>| {
             request.has_tag(tagged::APPLICATION)
-                || request.operations().is_some_and(|it| ClusterVersion::NEWEST.governs(it))
+                || request.operations().is_some_and(|it| Rules::NEWEST.governs(it))
         };
         let batch = &committed.batch;
         batch.requests.len() <= SMALL.0

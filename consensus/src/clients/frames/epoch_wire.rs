@@ -14,6 +14,7 @@ use crate::common::configuration::GOVERNANCE_BYTES_MAX;
 use crate::common::epoch_chain::EpochLink;
 use crate::common::membership::Limits;
 use crate::common::message::{Batch, Change, EpochEnd};
+use crate::common::rules::Rules;
 use crate::common::types::Epoch;
 use crate::common::version::ClusterVersion;
 use crate::common::wire::{self, WireError};
@@ -54,7 +55,7 @@ impl Settings {
     /// The most bytes of a request with these operations.
     #[must_use]
     pub fn request_bytes_max(&self, operations: &[u8]) -> usize {
-        if self.version.governs(operations) {
+        if Rules::of(self.version).governs(operations) {
             GOVERNANCE_BYTES_MAX
         } else {
             self.limits.request_bytes_max as usize

@@ -5,7 +5,7 @@ use crate::common::membership::{ClientEntry, Genesis, Member, Role};
 use crate::common::message::RequestBody;
 use crate::common::outcome::{Outcome, Refusal};
 use crate::common::proven_header::ProvenHeader;
-use crate::common::version::ClusterVersion;
+use crate::common::rules::Rules;
 use crate::execution::governance::{DeployRun, Operation};
 use crate::execution::kv::KeyValue;
 
@@ -65,7 +65,7 @@ pub fn fits_client(body: &RequestBody, outcome: &Outcome, entry: &ClientEntry) -
         }
         Some(Operation::RemoveClient { .. }) => is_admin,
         Some(_) => false,
-        None if ClusterVersion::NEWEST.governs(operations) => false,
+        None if Rules::NEWEST.governs(operations) => false,
         None => !matches!(outcome, Outcome::Refused(Refusal::Role { .. })),
     }
 }

@@ -8,8 +8,8 @@
 //! |-----------------------------|-------------------------------------------|
 //! | `d`, an organization's name | a height, and its debt after that block   |
 
+use crate::common::rules::Rules;
 use crate::common::types::Sequence;
-use crate::common::version::ClusterVersion;
 use crate::common::wire;
 use crate::execution::ledger::parse;
 use crate::execution::state_machine::StateView;
@@ -35,14 +35,14 @@ pub const REPAID_PER_BLOCK: u64 = 10_000_000;
 /// The fuel that counts against each organization during one block.
 #[derive(Debug)]
 pub(crate) struct BlockFuel {
-    version: ClusterVersion,
+    rules: Rules,
     height: Sequence,
     used: BTreeMap<String, u64>,
 }
 
 impl BlockFuel {
-    pub(crate) fn new(version: ClusterVersion, height: Sequence) -> Self {
-        Self { version, height, used: BTreeMap::new() }
+    pub(crate) fn new(rules: Rules, height: Sequence) -> Self {
+        Self { rules, height, used: BTreeMap::new() }
     }
 
     /// Whether this organization's next call may run. It then gets its whole fuel, so its result never depends on its neighbours.
@@ -64,7 +64,7 @@ impl BlockFuel {
 
     /// Charges for a call that [`Self::suffices`] has admitted, whether it failed or not.
     pub(crate) fn charge(&mut self, organization: &str, fuel: u64) {
-        let is_weighted = self.version == ClusterVersion::THIRD;
+        let is_weighted = self.rules.weights_long_calls;
         let beyond = if is_weighted { fuel.saturating_sub(ORDINARY_CALL) } else { 0 };
         let used = self.used.get_mut(organization).expect("the call was admitted");
         *used += fuel + (LONG_CALL_WEIGHT - 1) * beyond;
@@ -86,7 +86,7 @@ impl BlockFuel {
     }
 
     fn has_debts(&self) -> bool {
-        self.version >= ClusterVersion::FOURTH || mistake!("debt-before-switch")
+        self.rules.has_fuel_debts || mistake!("debt-before-switch")
     }
 
     /// The organization's debt at the beginning of this block.

@@ -5,7 +5,6 @@ use super::{Activity, Answer, Failure, Running, Write};
 use crate::common::configuration::Configuration;
 use crate::common::membership::{ClientEntry, Role};
 use crate::common::types::{ClientId, Timestamp};
-use crate::common::version::ClusterVersion;
 use crate::execution::governance::{EventPrefixes, Governance};
 use crate::execution::kv::{Row, Writer, prefix_end};
 use crate::execution::sessions::RequestPosition;
@@ -87,8 +86,8 @@ impl Site<'_> {
 
     /// The fuel of one run of this program.
     pub(crate) fn fuel_max(&self, program: Program<'_>) -> u64 {
-        let has_more =
-            self.configuration.has(ClusterVersion::FOURTH) || mistake!("more-fuel-before-switch");
+        let has_more = self.configuration.rules().gives_modules_more_fuel
+            || mistake!("more-fuel-before-switch");
         match program {
             Program::Module(_) if has_more => fuel::MODULE_MAX,
             Program::Module(_) | Program::Native(_) => fuel::CALL_MAX,

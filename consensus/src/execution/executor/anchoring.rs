@@ -2,7 +2,6 @@
 
 use super::Executor;
 use crate::common::message::BlockHeader;
-use crate::common::version::ClusterVersion;
 use crate::common::wire;
 use crate::execution::anchors::{self, Anchor, INTERVAL, LOWEST_KEY, SUBMITTED_MAX};
 use crate::execution::governance::{Denial, Reply};
@@ -14,7 +13,7 @@ use conclave_crypto::mistake;
 impl<S: Storage, M: StateMachine> Executor<S, M> {
     /// The anchor of the last executed block, if this cluster keeps anchors.
     pub(super) fn anchor_of_tip(&self) -> Option<Anchor> {
-        (self.configuration().has(ClusterVersion::THIRD) && self.reader.faults().replicas_may_lie())
+        (self.rules().has_anchors && self.reader.faults().replicas_may_lie())
             .then_some(Anchor { height: self.tip.height, hash: self.tip.header })
     }
 }

@@ -4,7 +4,6 @@ use super::Executor;
 use super::deploying::Sent;
 use super::leases::LeaseChanges;
 use crate::common::types::{ClientId, Timestamp};
-use crate::common::version::ClusterVersion;
 use crate::execution::applications::{
     Activity, Answer, BlockFuel, Build, Failure, KeyedCall, Kind, Program, Request, Site, Version,
     caller,
@@ -60,10 +59,10 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
     }
 
     /// Whether these operations are for an application, in a cluster that knows applications. Before the switch they
-    /// are a malformed transaction, as for the replicas of earlier releases.
+    /// are a malformed transaction.
     pub(super) fn is_for_application(&self, operations: &[u8]) -> bool {
         Request::is_in(operations)
-            && (self.configuration().is_governed() || mistake!("application-before-switch"))
+            && (self.rules().has_applications || mistake!("application-before-switch"))
     }
 
     /// Executes an ordered call or query, and returns its result.
@@ -82,9 +81,8 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
             return Ok(Answer::from(Failure::Busy).encode());
         }
         let request = Request::decode(operations);
-        let plain = request
-            .and_then(|it| it.without_key())
-            .filter(|_| self.configuration().has(ClusterVersion::THIRD));
+        let plain =
+            request.and_then(|it| it.without_key()).filter(|_| self.rules().has_idempotency_keys);
         let keyed = plain.and(request).map(|it| KeyedCall::new(organization, &it));
         if let Some(keyed) = &keyed
             && let Some(refusal) = keyed.refusal(view)?

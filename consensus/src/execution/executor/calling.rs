@@ -4,7 +4,6 @@
 use super::Executor;
 use crate::common::message::{Batch, Change};
 use crate::common::types::Sequence;
-use crate::common::version::ClusterVersion;
 use crate::execution::applications::refusal_of_trespass;
 use crate::execution::changelog::BlockChanges;
 use crate::execution::kv::call::Call;
@@ -45,9 +44,9 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         }
         let budget = work.begin(request.answer_bytes_max);
         let mut context = CallContext { request, position, budget };
-        let result = if Call::is_in(operations) && self.configuration().is_governed() {
+        let result = if Call::is_in(operations) && self.rules().has_revisions {
             execute_call(view, &mut context, operations)?
-        } else if self.configuration().has(ClusterVersion::THIRD) {
+        } else if self.rules().budgets_transactions {
             self.machine.execute_within(view, request, operations, &mut context.budget)?
         } else {
             self.machine.execute(view, request, operations)?
@@ -64,7 +63,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         height: Sequence,
         batch: &Arc<Batch>,
     ) -> Result<Option<Arc<BlockChanges>>, StorageError> {
-        if !self.configuration().is_governed() {
+        if !self.rules().has_revisions {
             return Ok(None);
         }
         let revisions = match Revisions::load(&*view)? {

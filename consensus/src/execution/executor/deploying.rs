@@ -2,7 +2,6 @@
 
 use super::Executor;
 use crate::common::types::{ClientId, Timestamp};
-use crate::common::version::ClusterVersion;
 use crate::execution::applications::{Answer, Failure, Program, Version, interpreter_failed};
 use crate::execution::governance::extended::Motion;
 use crate::execution::governance::{Deploy, Operation, Reply};
@@ -120,7 +119,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
             Err(error) => return Err(interpreter_failed(&deploy.application, &error)),
         };
         if module.needs_version_4()
-            && !self.configuration().has(ClusterVersion::FOURTH)
+            && !self.rules().has_extended_imports
             && !mistake!("new-imports-before-switch")
         {
             return Ok(Failure::BadModule.into());

@@ -5,6 +5,7 @@ use crate::common::authorize::Sender;
 use crate::common::configuration::{Configuration, GOVERNANCE_BYTES_MAX};
 use crate::common::message::{Batch, Change, EpochEnd, SignedRequest};
 use crate::common::roster::Roster;
+use crate::common::rules::Rules;
 use crate::common::types::{Epoch, Sequence, Timestamp};
 use crate::common::version::{ClusterVersion, Consent};
 use crate::common::{tagged, wire};
@@ -135,9 +136,14 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         Ok(true)
     }
 
+    /// The rules of the version that is in force.
+    pub(super) fn rules(&self) -> Rules {
+        self.configuration().rules()
+    }
+
     /// Whether these operations are governance, in a cluster that knows it.
     pub(super) fn is_governance(&self, operations: &[u8]) -> bool {
-        self.configuration().version.governs(operations)
+        self.rules().governs(operations)
     }
 
     /// Executes a request of governance and returns its result, which has at most `bytes_max` bytes unless it is short.

@@ -63,7 +63,7 @@ use crate::common::message::{
 use crate::common::outcome::{Outcome, Refusal};
 use crate::common::tagged;
 use crate::common::types::{ReplicaId, Sequence, Timestamp};
-use crate::common::version::{ClusterVersion, Consent};
+use crate::common::version::Consent;
 use crate::common::wire;
 use crate::execution::applications::{Activity, BlockFuel, Version};
 use crate::execution::changelog::{BlockChanges, Log};
@@ -452,12 +452,13 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         height: Sequence,
         timestamp: Timestamp,
     ) -> Result<Vec<BlockResult>, StorageError> {
-        self.sessions.follow(self.configuration().version);
+        let rules = self.rules();
+        self.sessions.follow(rules);
         let (requests, work) = (&batch.requests, BlockBudgets::default());
-        let fuel = BlockFuel::new(self.configuration().version, height);
+        let fuel = BlockFuel::new(rules, height);
         let mut block = Block { timestamp, answer_bytes_max: BLOCK_ANSWER_BYTES_MAX, work, fuel };
         let mut answers = AnswerBudget::default();
-        let has_shares = self.configuration().has(ClusterVersion::THIRD);
+        let has_shares = rules.has_organization_shares;
         let mut outcomes = Vec::with_capacity(requests.len());
         for ((index, request), offset) in (0u32..).zip(requests).zip(batch.operations_offsets()) {
             view.begin_request(offset);
@@ -471,7 +472,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
             outcomes.push(outcome);
         }
         block.fuel.finish(view);
-        if self.configuration().is_governed() && !mistake!("ambiguous-revision-reported") {
+        if rules.has_revisions && !mistake!("ambiguous-revision-reported") {
             let executed = requests.iter().zip(&mut outcomes).filter_map(|(request, outcome)| {
                 let Outcome::Executed(result) = outcome else { return None };
                 Some(Finished { operations: request.operations()?, result })
@@ -552,8 +553,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
             let result = self.call_application(view, &context, place, &mut block.fuel, operations);
             return result.map(Outcome::Executed);
         }
-        // Before version 3 all organizations share one budget.
-        let is_shared = !self.configuration().has(ClusterVersion::THIRD);
+        let is_shared = !self.rules().has_organization_shares;
         let work = block.work.of(if is_shared { "" } else { &client.organization });
         self.run(view, &context, place, work, operations).map(Outcome::Executed)
     }

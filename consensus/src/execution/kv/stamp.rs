@@ -13,8 +13,8 @@
 
 use super::call::{Op, OpResult, SortBy};
 use super::{Implied, Row};
+use crate::common::rules::Rules;
 use crate::common::types::Sequence;
-use crate::common::version::ClusterVersion;
 use crate::execution::registry::has_stored_switch;
 use crate::execution::state_machine::StateView;
 use crate::execution::storage::{StorageError, Table};
@@ -27,7 +27,9 @@ pub(super) fn make(
     result: &OpResult,
 ) -> Result<Option<[u8; 8]>, StorageError> {
     let Some(key) = claimed_key(op, result) else { return Ok(None) };
-    if !has_stored_switch(view, ClusterVersion::THIRD)? || mistake!("claim-without-stamp") {
+    if !has_stored_switch(view, Rules::since(|it| it.stamps_claims))?
+        || mistake!("claim-without-stamp")
+    {
         return Ok(None);
     }
     let mut created = Ok(Sequence(0));

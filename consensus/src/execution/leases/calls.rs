@@ -6,7 +6,7 @@ use super::{
 };
 use crate::common::membership::ClientEntry;
 use crate::common::outcome::Refusal;
-use crate::common::version::ClusterVersion;
+use crate::common::rules::Rules;
 use crate::common::{authorize, wire};
 use crate::execution::kv::call::{CallError, LeaseCall, LeaseId, LeaseResponse, Renewal};
 use crate::execution::kv::{CallContext, Stop, Writer};
@@ -135,7 +135,8 @@ fn revoke(
     let record = existing(&*writer.view(), lease)?;
     authorize::lease(client, &record.prefix)?;
     charge_rows(context, record.keys as usize)?;
-    let pays_for_bytes = has_stored_switch(&*writer.view(), ClusterVersion::THIRD)?;
+    let pays_for_bytes =
+        has_stored_switch(&*writer.view(), Rules::since(|it| it.charges_revoked_bytes))?;
     end(writer, lease, &record, |bytes| {
         context.budget.examine_bytes(if pays_for_bytes { bytes } else { 0 }).map_err(Stop::from)
     })?;

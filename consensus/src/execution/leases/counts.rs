@@ -2,8 +2,8 @@
 
 use super::{CLIENT_LEASES_MAX, ORGANIZATION_LEASES_MAX};
 use crate::common::membership::ClientEntry;
+use crate::common::rules::Rules;
 use crate::common::types::ClientId;
-use crate::common::version::ClusterVersion;
 use crate::common::wire;
 use crate::execution::kv::Stop;
 use crate::execution::kv::call::CallError;
@@ -32,7 +32,7 @@ pub(crate) fn count_by_organization(view: &mut dyn StateView) -> Result<(), Stor
 /// Counts a new lease of this client, unless that would be one too many.
 pub(super) fn add(view: &mut dyn StateView, client: &ClientEntry) -> Result<(), Stop> {
     let mut limits = vec![(client_key(&client.key), CLIENT_LEASES_MAX, CallError::TooManyLeases)];
-    if has_stored_switch(&*view, ClusterVersion::THIRD)? {
+    if has_stored_switch(&*view, Rules::since(|it| it.limits_organization_leases))? {
         let key = organization_key(&client.organization);
         limits.push((key, ORGANIZATION_LEASES_MAX, CallError::OrganizationHasTooManyLeases));
     }
@@ -49,7 +49,7 @@ pub(super) fn add(view: &mut dyn StateView, client: &ClientEntry) -> Result<(), 
 /// Counts the end of a lease of this client, which may have been revoked.
 pub(super) fn subtract(view: &mut dyn StateView, granter: &ClientId) -> Result<(), StorageError> {
     let mut keys = vec![client_key(granter)];
-    if has_stored_switch(&*view, ClusterVersion::THIRD)? {
+    if has_stored_switch(&*view, Rules::since(|it| it.limits_organization_leases))? {
         keys.push(organization_key_of(&*view, granter)?);
     }
     for key in keys {

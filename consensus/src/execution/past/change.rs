@@ -2,8 +2,8 @@
 
 use crate::common::message::SignedRequest;
 use crate::common::outcome::Outcome;
+use crate::common::rules::Rules;
 use crate::common::types::{ClientId, Sequence, Timestamp};
-use crate::common::version::ClusterVersion;
 use crate::common::{tagged, wire};
 use crate::execution::executor::BLOCK_ANSWER_BYTES_MAX;
 use crate::execution::governance::EventPrefixes;
@@ -173,7 +173,7 @@ fn cause_of(request: &SignedRequest, result: &[u8]) -> Cause {
     if tagged::body(tagged::LEASES, operations).is_some() {
         return Cause::Expiry;
     }
-    if ClusterVersion::NEWEST.governs(operations)
+    if Rules::NEWEST.governs(operations)
         && let Ok(Outcome::Executed(answer)) = wire::decode(result, wire::FRAME_BYTES_MAX)
     {
         match governance::Reply::decode(&answer) {

@@ -3,7 +3,6 @@
 use super::governed::{Update, check_text};
 use super::{APPLICATIONS, DEPLOYED, Registry, parse, row_key};
 use crate::common::types::{Sequence, Timestamp};
-use crate::common::version::ClusterVersion;
 use crate::common::wire;
 use crate::execution::applications::Failure;
 use crate::execution::governance::{
@@ -127,7 +126,7 @@ impl Registry {
         let succeeded = failure.is_none();
         self.update(view, now, |update| {
             let Ok(at) = update.find::<Motion>(proposal) else { return };
-            if let Some(position) = ran.filter(|_| update.configuration.has(ClusterVersion::THIRD))
+            if let Some(position) = ran.filter(|_| update.configuration.rules().records_deploy_runs)
                 && let Some((deploy, digest)) = update.state.proposals[at].motion.deployment()
             {
                 let (proposal, voters) =
@@ -153,7 +152,7 @@ impl Update<'_> {
     pub(super) fn check_reservation(&self, application: &str, prefix: &str) -> Result<(), Denial> {
         match self.deployments.0.get(application) {
             Some(known) if known.prefix == prefix => {
-                let closes_events = self.configuration.has(ClusterVersion::FIFTH)
+                let closes_events = self.configuration.rules().reserves_event_prefixes
                     && !self.event_prefixes.0.contains_key(application);
                 if closes_events { Ok(()) } else { Err(Denial::NoChange) }
             }

@@ -5,7 +5,6 @@ use super::governed::Update;
 use super::proposals::{Lists, Votable};
 use crate::common::authorize::Sender;
 use crate::common::types::{ClientId, Timestamp};
-use crate::common::version::ClusterVersion;
 use crate::execution::governance::extended::{ListedMotion, Motion, Proposals};
 use crate::execution::governance::{
     self, Closed, Closing, Denial, Proposal, Reply, SETUP_BYTES_MAX,
@@ -70,7 +69,7 @@ impl Registry {
 impl Update<'_> {
     /// Voids the open upgrades that would undo this configuration.
     fn void_upgrades(&mut self, application: &str, setup: &str) {
-        if self.configuration.has(ClusterVersion::FIFTH) && !mistake!("old-upgrade-stays-open") {
+        if self.configuration.rules().voids_stale_upgrades && !mistake!("old-upgrade-stays-open") {
             self.close_where::<governance::Motion>(Closing::Void, |_, it| {
                 it.motion.undoes(application, setup)
             });

@@ -3,7 +3,6 @@
 use super::applications::has_keys;
 use super::governed::Update;
 use super::{EVENT_PREFIXES, Registry};
-use crate::common::version::ClusterVersion;
 use crate::common::wire;
 use crate::execution::applications::{EventId, Failure};
 use crate::execution::governance::{Denial, Deploy, EventPrefixes, Motion, Operation};
@@ -36,7 +35,8 @@ impl Registry {
             return Ok(None);
         };
         let is_second = self.deployments.0.get(application).is_some_and(|it| it.prefix == *prefix);
-        if !is_second || !self.configuration().is_some_and(|it| it.has(ClusterVersion::FIFTH)) {
+        if !is_second || !self.configuration().is_some_and(|it| it.rules().reserves_event_prefixes)
+        {
             return Ok(None);
         }
         let obstacle =

@@ -11,7 +11,6 @@ use crate::common::membership::{ClientEntry, Member, Role};
 use crate::common::quorum::Faults;
 use crate::common::roster::Roster;
 use crate::common::types::{ClientId, ReplicaId, Sequence, Timestamp};
-use crate::common::version::ClusterVersion;
 use crate::common::wire;
 use crate::execution::governance::extended::Proposals;
 use crate::execution::governance::seals::Seals;
@@ -378,8 +377,8 @@ impl Update<'_> {
     /// successor, by registering that key first.
     pub(super) fn check_unproposed(&self, key: &PublicKey) -> Result<(), Denial> {
         let mut joins = self.state.proposals.iter().flat_map(|proposal| proposal.motion.joins());
-        let is_proposed =
-            self.configuration.has(ClusterVersion::THIRD) && joins.any(|it| it.value.key == *key);
+        let is_proposed = self.configuration.rules().reserves_proposed_keys
+            && joins.any(|it| it.value.key == *key);
         if is_proposed && !mistake!("proposed-key-registered") {
             Err(Denial::KeyProposed)
         } else {
@@ -391,7 +390,7 @@ impl Update<'_> {
     pub(super) fn check_owner_join(&self, join: &Signed<Join>) -> Result<(), Denial> {
         match check_join(join) {
             Err(Denial::JoinSignature)
-                if self.configuration.has(ClusterVersion::THIRD) && Join::is_for_owner(join) =>
+                if self.configuration.rules().has_owner_joins && Join::is_for_owner(join) =>
             {
                 Ok(())
             }

@@ -475,7 +475,8 @@ pub(crate) fn is_stored_governed(
     Ok(storage.get(Table::Registry, GOVERNANCE)?.is_some())
 }
 
-/// Whether these tables are those of a cluster that has switched to this version, which is 3 or a later one.
+/// Whether these tables are those of a cluster that has switched to this version, which is 3 or a later one. It serves
+/// code that sees rows, but no configuration.
 pub(crate) fn has_stored_switch(
     storage: &(impl TableReader + ?Sized),
     version: ClusterVersion,

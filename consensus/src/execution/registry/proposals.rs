@@ -4,7 +4,6 @@
 use super::governed::{Update, check_join, check_text};
 use super::{EVIDENCE, row_key};
 use crate::common::types::ClientId;
-use crate::common::version::ClusterVersion;
 use crate::execution::governance::extended::ListedMotion;
 use crate::execution::governance::{
     Closed, Closing, Denial, EVIDENCE_BYTES_MAX, Motion, OPEN_PROPOSALS_MAX, PROPOSAL_LIFE_MS,
@@ -150,7 +149,7 @@ impl Update<'_> {
 
     fn approve_at<M: Votable>(&mut self, owner: ClientId, at: usize) -> Result<Reply, Denial> {
         // In version 2 a new client may have taken the proposal's key, which voids it only with the next vote.
-        if self.configuration.has(ClusterVersion::THIRD) {
+        if self.configuration.rules().rechecks_motions {
             M::proposals(self).0[at].motion.check(self)?;
         }
         // A proposal may have come to have enough votes because the voters or their owners changed. Approving it again

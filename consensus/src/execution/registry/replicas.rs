@@ -1,11 +1,10 @@
 //! The life of a replica: admission as a learner, promotion, new keys and addresses, and removal.
 
 use super::governed::{Update, check_join, check_plain_join, check_text};
-use super::steps::Rules;
+use super::steps::StepRules;
 use crate::common::join::Join;
 use crate::common::membership::Member;
 use crate::common::types::{ClientId, ReplicaId, Timestamp};
-use crate::common::version::ClusterVersion;
 use crate::execution::governance::{
     Admitted, DAY_MS, Denial, LEARNER_LIFE_MS, LEARNERS_MAX, Pending, Reply, Seating, Step,
 };
@@ -141,7 +140,7 @@ impl Update<'_> {
             .ownerships
             .iter()
             .filter_map(|(id, it)| (it.waiting.as_ref()?.owner == *key).then_some(*id));
-        self.configuration.has(ClusterVersion::THIRD)
+        self.configuration.rules().notices_yield_to_rotations
             && naming.eq([replica])
             && !self.state.owners().contains(key)
     }
@@ -153,7 +152,7 @@ impl Update<'_> {
     fn note_change(&mut self, present: &Member, next: &Member) -> Result<(), Denial> {
         let now = self.now;
         let goes_back =
-            self.configuration.has(ClusterVersion::THIRD) && self.state.leavers.contains(next);
+            self.configuration.rules().allows_previous_address && self.state.leavers.contains(next);
         let ownership = self.state.ownerships.entry(present.id).or_default();
         let is_recent = |at: Option<Timestamp>| at.is_some_and(|at| now < at.plus(DAY_MS));
         let rotates = next.key != present.key;
@@ -247,8 +246,8 @@ impl Update<'_> {
         self.rules().promotion(learner).map(drop)
     }
 
-    fn rules(&self) -> Rules<'_> {
-        Rules { configuration: &self.configuration, faults: self.faults }
+    fn rules(&self) -> StepRules<'_> {
+        StepRules { configuration: &self.configuration, faults: self.faults }
     }
 
     fn is_replaced(&self, voter: ReplicaId) -> bool {

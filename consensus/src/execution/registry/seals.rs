@@ -4,7 +4,6 @@ use super::applications::has_keys;
 use super::governed::Governed;
 use super::{RECIPIENT, Registry, SEALS, parse, row_key};
 use crate::common::types::{ClientId, Sequence, Timestamp};
-use crate::common::version::ClusterVersion;
 use crate::common::wire;
 use crate::execution::governance::extended::{Denial, Reply};
 use crate::execution::governance::seals::{
@@ -136,7 +135,7 @@ impl Registry {
     }
 
     fn allows_takeovers(&self) -> bool {
-        self.configuration().is_some_and(|it| it.has(ClusterVersion::FIFTH))
+        self.configuration().is_some_and(|it| it.rules().allows_takeovers)
     }
 
     /// Checks that the sender is authorized to add this generation now.

@@ -16,7 +16,7 @@ pub(super) type Next = (Vec<Member>, Limits);
 impl Governed {
     /// The changes that may end this epoch.
     pub(super) fn acceptable(&self) -> Vec<Configure> {
-        let rules = Rules { configuration: &self.configuration, faults: self.faults() };
+        let rules = StepRules { configuration: &self.configuration, faults: self.faults() };
         let each = self.state.pending.iter().flat_map(|pending| {
             let ways = rules.step(&self.state, &pending.step).unwrap_or_default();
             ways.into_iter().map(|(members, limits)| Configure {
@@ -31,12 +31,12 @@ impl Governed {
 
 /// The rules for changes of this configuration.
 #[derive(Clone, Copy)]
-pub(super) struct Rules<'a> {
+pub(super) struct StepRules<'a> {
     pub(super) configuration: &'a Configuration,
     pub(super) faults: Faults,
 }
 
-impl Rules<'_> {
+impl StepRules<'_> {
     /// The ways in which a change may end this epoch: one, or two for a replacement that takes two epochs.
     pub(super) fn step(self, state: &Governance, step: &Step) -> Result<Vec<Next>, Denial> {
         let Configuration { members, limits, .. } = self.configuration;

@@ -2,7 +2,9 @@
 
 use super::*;
 use crate::common::message::RequestBody;
+use crate::common::rules::Rules;
 use crate::common::types::RequestNumber;
+use crate::common::version::ClusterVersion;
 use crate::execution::executor::fixture::{ADMIN, open_session, submit};
 use crate::execution::kv::Transaction;
 use crate::execution::memory_storage::MemoryStorage;
@@ -29,7 +31,7 @@ fn requests() -> Vec<Arc<SignedRequest>> {
 fn execute(order: &[&Arc<SignedRequest>], version: ClusterVersion) -> Vec<Vec<Admission>> {
     let storage = MemoryStorage::new();
     let (mut view, mut table) = (BlockView::new(&storage), SessionTable::default());
-    table.follow(version);
+    table.follow(Rules::of(version));
     let mut admissions: BTreeMap<Digest, Vec<Admission>> = BTreeMap::new();
     for (index, request) in (0..).zip(order) {
         let place = RequestPosition { height: Sequence(1), index };

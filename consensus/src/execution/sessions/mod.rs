@@ -24,8 +24,8 @@
 
 use crate::common::message::{RequestKey, SignedRequest};
 use crate::common::outcome::Refusal;
+use crate::common::rules::Rules;
 use crate::common::types::{ClientId, Sequence, SessionId};
-use crate::common::version::ClusterVersion;
 use crate::common::wire;
 use crate::execution::state_machine::StateView;
 use crate::execution::storage::{Storage, StorageError, Table};
@@ -33,15 +33,6 @@ use conclave_crypto::digest::Digest;
 use conclave_crypto::{mistake, reached};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-
-/// The value of [`open_max`] before cluster version 3.
-pub const OPEN_MAX: usize = 32;
-
-/// Sessions that a client has open at once; opening one more closes the one idle longest.
-#[must_use]
-pub const fn open_max(version: ClusterVersion) -> usize {
-    if version.0 >= ClusterVersion::THIRD.0 { 256 } else { OPEN_MAX }
-}
 
 /// Numbers in one page.
 const PAGE_NUMBERS: u64 = 32;
@@ -72,7 +63,7 @@ pub struct RequestPosition {
 pub struct ClientRecord {
     /// How many sessions it has opened.
     pub opened: u64,
-    /// The open sessions, by id; at most [`open_max`].
+    /// The open sessions, by id; at most [`Rules::sessions_max`].
     pub open: Vec<Opened>,
 }
 
@@ -126,24 +117,19 @@ pub struct SessionTable {
     touched: BTreeSet<SessionKey>,
     /// Recorded requests in `hot`.
     records: usize,
-    /// The cluster's version; `None` stands for the first.
-    version: Option<ClusterVersion>,
+    rules: Rules,
 }
 
 impl SessionTable {
-    /// Applies the rules of this version to the requests that follow.
-    pub(super) fn follow(&mut self, version: ClusterVersion) {
-        self.version = Some(version);
-    }
-
-    fn version(&self) -> ClusterVersion {
-        self.version.unwrap_or(ClusterVersion::FIRST)
+    /// Applies these rules to the requests that follow.
+    pub(super) fn follow(&mut self, rules: Rules) {
+        self.rules = rules;
     }
 
     /// The number under which a request executes, and the number up to which it raises the fence.
     fn numbers(&self, request: &SignedRequest) -> (u64, u64) {
         let (number, acknowledged) = (request.key().number, request.acknowledged());
-        if !(self.version() >= ClusterVersion::GOVERNED && number.is_salted()) {
+        if !(self.rules.has_salts && number.is_salted()) {
             return (number.0, acknowledged.0);
         }
         if mistake!("heir-raises-the-fence") {
@@ -182,7 +168,7 @@ impl SessionTable {
             reached!("a client closes a session with a new one");
             self.close(view, client, record.open.remove(at).session)?;
         }
-        if record.open.len() >= open_max(self.version()) {
+        if record.open.len() >= self.rules.sessions_max {
             reached!("the session idle longest is closed for a new one");
             let at = self.idle_longest(view, client, &record.open)?;
             self.close(view, client, record.open.remove(at).session)?;

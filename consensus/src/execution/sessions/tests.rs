@@ -1,6 +1,8 @@
 //! The session table against a model that implements the rules as simply as possible.
 
 use super::*;
+use crate::common::rules::Rules;
+use crate::common::version::ClusterVersion;
 use crate::execution::executor::fixture::{ADMIN, open_session, submit};
 use crate::execution::kv::Transaction;
 use crate::execution::memory_storage::MemoryStorage;
@@ -70,7 +72,7 @@ impl Model {
         if let Some(close) = close {
             self.open.remove(&close);
         }
-        if self.open.len() == OPEN_MAX {
+        if self.open.len() == Rules::FIRST.sessions_max {
             let idle = self.open.iter().min_by_key(|(_, session)| session.used);
             let idle = *idle.unwrap().0;
             self.open.remove(&idle);
@@ -293,7 +295,7 @@ fn a_client_has_32_open_sessions_before_version_3_and_256_from_then_on() {
     for (version, expected) in [(1, 32), (2, 32), (3, 256)] {
         let (storage, mut table) = (MemoryStorage::new(), SessionTable::default());
         let mut view = BlockView::new(&storage);
-        table.follow(ClusterVersion(version));
+        table.follow(Rules::of(ClusterVersion(version)));
         for opened in 0..260 {
             let request = open_session(ADMIN, opened, None);
             table.open(&mut view, &request, None, RequestPosition::default()).unwrap().unwrap();

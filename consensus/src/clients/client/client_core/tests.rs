@@ -12,10 +12,10 @@ use crate::common::epoch_chain::EpochChain;
 use crate::common::membership::Limits;
 use crate::common::message::{RequestBody, SignedRequest};
 use crate::common::outcome::{Outcome, Refusal};
+use crate::common::rules::Rules;
 use crate::common::types::SessionId;
 use crate::common::wire::{self, FRAME_BYTES_MAX};
 use crate::execution::kv::Transaction;
-use crate::execution::sessions::OPEN_MAX;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::versions::WireProtocol;
 use conclave_crypto::{ExternalSigner, SecretKey, Signature, SigningError};
@@ -238,7 +238,7 @@ fn a_request_is_not_resent_over_a_connection_that_has_not_acknowledged_it() {
 
 /// Makes a call in a session that others are about to evict, and returns the touch that it waits for.
 fn touch(scene: &mut Scene) -> Vec<SignedRequest> {
-    scene.other_process_opens(1 + OPEN_MAX / 2, &[1, 2]);
+    scene.other_process_opens(1 + Rules::FIRST.sessions_max / 2, &[1, 2]);
     let is_quiet = scene.take_sent().is_empty() && !scene.core.wants_session();
     assert!(is_quiet, "an idle client spends no block");
     scene.call([7], SMALL, 60_000);
@@ -293,7 +293,7 @@ fn a_write_fails_at_once_if_the_touch_cannot_be_signed_and_the_next_one_touches_
     let is_locked = Arc::new(AtomicBool::new(false));
     let agent = Agent { is_locked: Arc::clone(&is_locked) };
     let mut scene = Scene::with_key(SecretKey::external(client_key().public(), agent).unwrap());
-    scene.other_process_opens(1 + OPEN_MAX / 2, &[1, 2]);
+    scene.other_process_opens(1 + Rules::FIRST.sessions_max / 2, &[1, 2]);
     is_locked.store(true, Ordering::Relaxed);
     scene.call([6], SMALL, 60_000);
     assert!(scene.take_sent().is_empty());
@@ -309,7 +309,7 @@ fn a_write_fails_at_once_if_the_touch_cannot_be_signed_and_the_next_one_touches_
 fn a_session_stays_while_it_is_used_and_whatever_one_replica_reports() {
     let mut scene = Scene::new();
     for round in 1..5 {
-        scene.other_process_opens(round * (OPEN_MAX / 2 - 1), &[1, 2]);
+        scene.other_process_opens(round * (Rules::FIRST.sessions_max / 2 - 1), &[1, 2]);
         scene.other_process_opens(1_000_000, &[3]);
         scene.call([7], SMALL, 60_000);
         let sent = scene.take_sent();

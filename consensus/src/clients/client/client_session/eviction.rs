@@ -10,9 +10,8 @@
 use super::ClientSession;
 use crate::common::message::ResultEntry;
 use crate::common::outcome::Outcome;
+use crate::common::rules::Rules;
 use crate::common::types::{ReplicaId, SessionId};
-use crate::common::version::ClusterVersion;
-use crate::execution::sessions::open_max;
 use std::collections::BTreeMap;
 
 /// The sessions that the processes of this key have opened.
@@ -38,9 +37,9 @@ impl ClientSession {
     /// a request that is sent before then the time to be ordered.
     pub(crate) fn is_near_eviction(&self) -> bool {
         let Openings { newest, at_last_use, .. } = self.openings;
-        let version = self.epochs.settings().map_or(ClusterVersion::FIRST, |it| it.version);
+        let rules = self.epochs.settings().map_or(Rules::FIRST, |it| Rules::of(it.version));
         self.session().is_some_and(|own| {
-            newest.0.saturating_sub(at_last_use.max(own).0) >= open_max(version) as u64 / 2
+            newest.0.saturating_sub(at_last_use.max(own).0) >= rules.sessions_max as u64 / 2
         })
     }
 

@@ -14,9 +14,9 @@
 use super::{ClientSession, Phase};
 use crate::common::message::{BlockHeader, RequestBody};
 use crate::common::outcome::{Outcome, Refusal};
+use crate::common::rules::Rules;
 use crate::common::salt::PLAIN_MAX;
 use crate::common::types::{Epoch, RequestNumber, Sequence, SessionId};
-use crate::common::version::ClusterVersion;
 use conclave_crypto::{mistake, reached};
 use serde::{Deserialize, Serialize};
 
@@ -43,7 +43,7 @@ impl ClientSession {
     pub fn handover(&self) -> Option<Handover> {
         let used = RequestNumber(self.acknowledged).plain();
         let is_idle = self.session().is_some() && self.in_window() == 0;
-        let can_salt = self.epochs.settings()?.version >= ClusterVersion::GOVERNED;
+        let can_salt = Rules::of(self.epochs.settings()?.version).has_salts;
         (is_idle && can_salt && used.0 < PLAIN_MAX).then_some(Handover { used, ..self.opening? })
     }
 
