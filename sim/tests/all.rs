@@ -7,6 +7,8 @@ mod mutants;
 mod outages;
 mod pairs;
 mod regressions;
+#[path = "../../tests/released/examples/simulation.rs"]
+mod released_example;
 mod requests;
 mod scenarios;
 mod simulation;

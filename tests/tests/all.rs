@@ -55,6 +55,8 @@ mod raft;
 mod recovery;
 mod released;
 mod released_bank;
+#[path = "../released/examples/mod.rs"]
+mod released_examples;
 mod request_window;
 mod revisions;
 mod scripts;

@@ -192,6 +192,8 @@ fn sources() -> Vec<Source> {
     ] {
         collect(&root, &root.join(package), &mut sources);
     }
+    // These stand for users' programs, which our rules do not bind.
+    sources.retain(|source| !is_in(&source.path, "tests/released/examples"));
     assert!(sources.len() > 20, "the tree was not found at {}", root.display());
     sources.sort_by(|a, b| a.path.cmp(&b.path));
     let test_modules: Vec<String> = sources.iter().flat_map(Source::test_modules).collect();

@@ -1,0 +1,28 @@
+//! Watches, leases, locks and elections with the library.
+
+mod election;
+mod lease;
+mod lock;
+mod watch;
+
+use conclave_client::Client;
+use conclave_config::home::client_config::ClientHome;
+use std::error::Error;
+
+const USAGE: &str = "expected HOME and one of watch, lease, lock and election";
+
+#[tokio::main]
+async fn main() -> Result<(), Box<dyn Error>> {
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let [home, example] = arguments.as_slice() else { return Err(USAGE.into()) };
+    let client = Client::connect(ClientHome::load(home)?)?;
+    let ended = match example.as_str() {
+        "watch" => watch::run(&client).await,
+        "lease" => lease::run(&client).await,
+        "lock" => lock::run(&client).await,
+        "election" => election::run(&client).await,
+        _ => Err(USAGE.into()),
+    };
+    client.close().await;
+    ended
+}
