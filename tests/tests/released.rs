@@ -1,5 +1,7 @@
 //! The data of earlier releases open in this version, and nothing of them is lost.
 
+use crate::archive::wait_archived;
+use crate::sealed::sh;
 use conclave_tests::{Cluster, Workload, audit, wait};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -136,4 +138,59 @@ fn a_cluster_of_release_0_3_is_switched_and_changed_and_its_old_receipts_verify(
         assert_kept(entry, now.get(&key).unwrap_or_else(|| panic!("{key} is gone")));
     }
     audit::every_replica_has(&mut cluster, &acknowledged);
+}
+
+fn release_0_8() -> Cluster {
+    Cluster::released(&Path::new(env!("CARGO_MANIFEST_DIR")).join("released/0e1c2638.tar.xz"))
+}
+
+#[test]
+fn the_seal_of_release_0_8_is_read_written_and_disclosed_with_the_files_of_its_homes() {
+    let mut cluster = release_0_8();
+    let verify = "conclave receipt verify disclosure.json --genesis net/genesis.toml";
+    let verdict = sh(&cluster, verify).succeeds().stdout;
+    assert!(verdict.contains("\"first generation\""), "{verdict}");
+    cluster.start_all();
+    cluster.wait_ready();
+    let read = sh(&cluster, "conclave --home buyer get deals/ --prefix -w json").succeeds().json();
+    assert_kept(&said(&cluster, "deals.json")["entries"], &read["entries"]);
+    let script = "conclave --home seller put deals/3 today --sealed-for globex >&2
+        conclave --home buyer get deals/3 -w json";
+    assert_eq!(sh(&cluster, script).succeeds().json()["entries"][0]["value"], "today");
+    // The owner's home has kept the recipient's file.
+    let sealed = sh(&cluster, "owner 0 sealed create offers/ --for globex").succeeds().stdout;
+    assert!(sealed.contains("key 2 of globex"), "{sealed}");
+}
+
+#[test]
+fn the_snapshot_and_the_archive_of_release_0_8_give_its_state_and_a_replica_continues_them() {
+    let mut cluster = release_0_8();
+    let node = |cluster: &Cluster, command: &str| {
+        let line = format!("conclave-node {command} --genesis net/genesis.toml -w json");
+        sh(cluster, &line).succeeds().json()
+    };
+    for (file, command) in [
+        ("snapshot.json", "snapshot verify backup.snapshot"),
+        ("archive.json", "archive verify archive"),
+        ("replay.json", "archive replay archive --from-genesis --out replayed.snapshot"),
+    ] {
+        assert_kept(&said(&cluster, file), &node(&cluster, command));
+    }
+    let script = "conclave-node archive replay archive --genesis net/genesis.toml --out quick.snapshot
+        for file in backup replayed quick; do
+            conclave-node snapshot export $file.snapshot --genesis net/genesis.toml --out $file.jsonl
+            cmp $file.jsonl state.jsonl
+        done";
+    sh(&cluster, script).succeeds();
+
+    fs::remove_dir_all(cluster.nodes[4].data().join("ledger")).expect("the replica has a ledger");
+    sh(&cluster, "conclave-node snapshot restore backup.snapshot --home net/node4").succeeds();
+    cluster.start_all();
+    cluster.wait_ready();
+    let written = cluster.conclave(0, &["put", "today", "written", "-w", "json"]).succeeds().json();
+    let height = cluster.wait_settled(written["height"].as_u64().expect("a height"));
+    wait_archived(&cluster.nodes[0], height);
+    let verified = node(&cluster, "archive verify archive --bookmark bookmark.json");
+    assert_eq!(verified["earlier_height"], said(&cluster, "archive.json")["height"]);
+    assert!(verified["height"].as_u64() >= Some(height), "{verified}");
 }
