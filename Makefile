@@ -100,7 +100,7 @@ test:
 check:
 	.ci/gate check
 
-## test-long: the suites that take too long for CI: more sieges, seeds and crash points, compatibility, the packages
+## test-long: the suites that take too long for CI: more sieges, seeds and crash points, the packages
 test-long:
 	.ci/gate long
 

@@ -13,8 +13,7 @@
 //! | `session` | the session's id                                                               |
 //!
 //! A short process may instead leave its session to the slot's next process, in a file whose name ends in `.handover`.
-//! It holds a [`Handover`] as JSON, and counts only while the slot's file names the same session. Earlier releases do
-//! not know that file, and close the session as usual.
+//! It holds a [`Handover`] as JSON, and counts only while the slot's file names the same session.
 //!
 //! To open a session, a client states how many it has opened before. If several processes do so at once, only one
 //! succeeds, and the others have to try again. The processes of a home therefore take turns, by a lock on a file beside

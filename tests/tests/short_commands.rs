@@ -55,7 +55,7 @@ fn adds_blocks(cluster: &Cluster, expected: usize, prepare: impl Fn()) {
     });
 }
 
-/// Writes through the library, which closes the last session and hands on none, as earlier releases do.
+/// Writes through the library, which closes the last session and hands on none.
 fn put_without_handover(home: &Path) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {

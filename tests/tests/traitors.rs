@@ -1,4 +1,4 @@
-//! One traitor of four, as a process of its own, against three released replicas under load.
+//! One traitor of four, as a process of its own, against three correct replicas under load.
 //!
 //! Each attack begins with the traitor as primary of view 0 and goes on to the end. Each time clients have to go on, no
 //! acknowledged write may be lost, the ledgers of the other replicas have to be equal, and these may accuse no replica

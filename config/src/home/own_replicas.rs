@@ -1,7 +1,7 @@
 //! `own-replicas`: a client accepts a result only if one of these replicas confirms it.
 //!
 //! Each line has one public key in hexadecimal, and `#` begins a comment. The file lies beside the client's key or its session
-//! file. Releases before 0.6 ignore it.
+//! file.
 
 use super::client_config::ClientConfig;
 use crate::error::ConfigError;

@@ -2,8 +2,6 @@
 //!
 //! The list saves the next process a read. The trusted seals let it notice that recipients were swapped, or that a restore has
 //! brought back one that was removed. The file has no secrets.
-//!
-//! Release 0.6 drops the fields that it does not know. Each of them only spares a read, a recipient file or a `sealed accept`.
 
 use super::recipient_file;
 use crate::bounded;

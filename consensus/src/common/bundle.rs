@@ -4,8 +4,7 @@
 //! signature and its [`BundlePath`], and is queued, ordered, executed and answered like any other. A replica follows
 //! every path, but checks the signature only once.
 //!
-//! The path follows the request's encoding, within the bytes of a signed request. Earlier releases refuse trailing bytes,
-//! so they cannot decode a bundled request, and never take its signature for a forgery.
+//! The path follows the request's encoding, within the bytes of a signed request.
 //!
 //! | bytes   | content                                      |
 //! |---------|----------------------------------------------|

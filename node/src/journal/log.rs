@@ -7,8 +7,7 @@
 //! records, without a log of its own, and this file makes them durable.
 //!
 //! The file is a header of 4,096 bytes and segments of equal size, which `ring` fills in any order. It grows by whole steps
-//! of zeros. Earlier releases fill only the first two segments, but read all of them. The file is seldom read, so
-//! writes bypass the page cache where the file system allows that.
+//! of zeros. The file is seldom read, so writes bypass the page cache where the file system allows that.
 //!
 //! | header             | bytes |   | record             | bytes                        |
 //! |--------------------|-------|---|--------------------|------------------------------|
@@ -21,7 +20,7 @@
 //!
 //! A record starts on a block of 4,096 bytes and is padded with zeros to the next. Most disks with sectors of 512 bytes
 //! rewrite a whole block at once, and a power failure meanwhile must not damage an earlier record. The first releases
-//! began records on any 512-byte sector; such logs are read all the same, and those releases read this one. In the
+//! began records on any 512-byte sector; such logs are read all the same. In the
 //! [stamped](Layout::Stamped) layout the last 8 bytes of each sector of a record repeat the record's number. The log id
 //! is random, so that neither the remains of an older log nor a payload that looks like a record is taken for one.
 //!

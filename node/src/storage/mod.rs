@@ -12,8 +12,8 @@
 //! | `default`         | facts (below)       | facts, `journal_number` and `journal_life` (u64 big endian), `journal_nonce` (32), `replica` (32, a public key) |
 //! | [`Table::name`]   | `meta`, `journal`   | all other tables, and a `meta` of its own   |
 //!
-//! Earlier releases refuse an instance with a column family that they do not know. So the tables of cluster version 2
-//! ([`Kind::later_tables`]) are created by the first write to them, and read as empty until then.
+//! A ledger of cluster version 1 lacks the column families of version 2 ([`Kind::later_tables`]). They are created by the first
+//! write to them, and read as empty until then.
 //!
 //! | fact      | bytes                                               |
 //! |-----------|-----------------------------------------------------|

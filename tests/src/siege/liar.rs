@@ -1,4 +1,4 @@
-//! One replica of four that attacks the three others, which run the released `conclave-node`.
+//! One replica of four that attacks the three others, which run the ordinary `conclave-node`.
 
 use super::{Order, Rate, Report, Siege};
 use crate::cluster::Cluster;

@@ -1,6 +1,6 @@
 //! Sieges: a real cluster under load is attacked for a time, and checked at the end.
 //!
-//! Each siege begins in the same way: four released replicas, or three with Raft, get clients that write, and the
+//! Each siege begins in the same way: four correct replicas, or three with Raft, get clients that write, and the
 //! throughput of the undisturbed cluster is measured. Then comes the disturbance, which is all that the modules here
 //! differ in. Each siege also ends in the same way ([`Siege::end`]): writes go on, every acknowledged one is on the
 //! disk of every correct replica, the ledgers verify and are equal, and the operations of clients on shared keys are

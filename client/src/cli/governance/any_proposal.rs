@@ -7,7 +7,7 @@ use conclave_crypto::Digest;
 /// An open proposal.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::cli) enum AnyProposal<'a> {
-    Released(&'a Proposal),
+    Original(&'a Proposal),
     /// One for a motion of cluster version 4.
     Extended(&'a Proposal<ListedMotion>),
 }
@@ -22,7 +22,7 @@ impl<'a> AnyProposal<'a> {
             .governance
             .proposals
             .iter()
-            .map(Self::Released)
+            .map(Self::Original)
             .chain(extended.open.iter().map(Self::Extended))
     }
 
@@ -33,7 +33,7 @@ impl<'a> AnyProposal<'a> {
     /// The votes with which it passes. A deployment needs more than the `quorum`.
     pub(in crate::cli) fn votes_needed(self, overview: &Overview, quorum: usize) -> usize {
         match self {
-            Self::Released(proposal) => {
+            Self::Original(proposal) => {
                 overview.governance.votes_needed(proposal, &overview.configuration.members, quorum)
             }
             Self::Extended(_) => quorum,
@@ -48,7 +48,7 @@ impl<'a> AnyProposal<'a> {
             Proposal { id, motion, proposer, approvals, has_evidence, expires }
         }
         match self {
-            Self::Released(proposal) => of(proposal),
+            Self::Original(proposal) => of(proposal),
             Self::Extended(proposal) => of(proposal),
         }
     }

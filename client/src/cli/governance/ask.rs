@@ -92,8 +92,8 @@ pub(in crate::cli) fn open_proposal<'a>(
     digits: &str,
 ) -> Result<AnyProposal<'a>, Failure> {
     // Closed proposals count too. Otherwise a proposer could withdraw one, and catch its votes with a similar id.
-    let released = overview.governance.closed.iter().map(|it| (it.proposal.id, Err(it.closing)));
-    let closed = released.chain(extended.closed.iter().map(|it| (it.proposal.id, Err(it.closing))));
+    let original = overview.governance.closed.iter().map(|it| (it.proposal.id, Err(it.closing)));
+    let closed = original.chain(extended.closed.iter().map(|it| (it.proposal.id, Err(it.closing))));
     let open = AnyProposal::all(overview, extended).map(|it| (it.id(), Ok(it)));
     match unique("proposal", digits, open.chain(closed), |(id, _)| id.to_string())? {
         Some((_, found)) => found.map_err(|closing| denied(&Denial::Closed(closing))),

@@ -28,7 +28,7 @@ pub(super) struct Decision {
 
 /// An operation of any kind.
 pub(super) enum Request {
-    Released(Operation),
+    Original(Operation),
     /// A change of clients, for whose rights the user has made a choice.
     Unchecked(Operation),
     ProposeExtended(extended::Motion),
@@ -46,7 +46,7 @@ pub(super) enum Step {
 impl Decision {
     /// An operation that says itself what it does.
     pub(super) fn of(operation: Operation) -> Self {
-        let (subject, request) = (operation.to_string(), Request::Released(operation));
+        let (subject, request) = (operation.to_string(), Request::Original(operation));
         Self { request, subject, runs: DEPLOYMENT, options: String::new() }
     }
 
@@ -91,7 +91,7 @@ impl Decision {
             is_recovery.then_some(" --state FILE"),
         ];
         Self {
-            request: Request::Released(vote.operation),
+            request: Request::Original(vote.operation),
             subject,
             runs: DEPLOYMENT,
             options: options.into_iter().flatten().collect(),
@@ -128,7 +128,7 @@ pub(super) async fn decide_if_needed(
         };
         common.writes();
         let governed = match &decision.request {
-            Request::Released(operation) => ask::send(&client, operation).await?,
+            Request::Original(operation) => ask::send(&client, operation).await?,
             Request::Unchecked(operation) => {
                 client.govern_unchecked(operation).await.map_err(ask::explain)?
             }
@@ -214,7 +214,7 @@ fn print_words(
         format!("passed, and the {} is in force", runs[1])
     };
     let words = format!("proposal {id}: {subject}\n{state}");
-    if matches!(request, Request::Released(Operation::Propose { .. }) | Request::ProposeExtended(_))
+    if matches!(request, Request::Original(Operation::Propose { .. }) | Request::ProposeExtended(_))
     {
         // Standard output has only the id, so that a script can take it.
         note(&words);

@@ -158,7 +158,7 @@ impl Approve {
         decide(common, &self.receipt, async |client, overview| {
             let extended = ask::extended_proposals(client, overview).await?;
             let proposal = match ask::open_proposal((overview, &extended), &self.id)? {
-                AnyProposal::Released(proposal) => proposal,
+                AnyProposal::Original(proposal) => proposal,
                 AnyProposal::Extended(_) if self.module.is_some() || self.state.is_some() => {
                     return Err(Failure::invalid(
                         "this proposal has no file; leave out --module and --state",
@@ -166,7 +166,7 @@ impl Approve {
                 }
                 AnyProposal::Extended(proposal) => {
                     configuring::check(client, &proposal.motion, self.force).await?;
-                    let approval = Request::Released(Operation::Approve(proposal.id));
+                    let approval = Request::Original(Operation::Approve(proposal.id));
                     return Ok(Decision::of_configuration(approval, &proposal.motion, overview));
                 }
             };

@@ -33,7 +33,7 @@ pub(in crate::cli) struct Propose {
 #[derive(Debug, Subcommand)]
 enum AnySubject {
     #[command(flatten)]
-    Released(Subject),
+    Original(Subject),
     /// Gives an application's module another setup, without a new version
     Configure(Configure),
 }
@@ -250,7 +250,7 @@ struct Compaction {
 impl Propose {
     pub(in crate::cli) async fn run(self, common: &Common) -> Result<ExitCode, Failure> {
         let subject = match self.subject {
-            AnySubject::Released(subject) => subject,
+            AnySubject::Original(subject) => subject,
             AnySubject::Configure(configure) => return configure.run(common).await,
         };
         let mut motion = subject.motion(common).await?;

@@ -82,22 +82,22 @@ pub(in crate::cli) fn open(
         };
         voters.iter().filter(|member| is_one(member.id)).map(voter).collect()
     };
-    let released = if let AnyProposal::Released(it) = proposal { Some(it) } else { None };
-    let next = released.and_then(|it| checks::next_voters(overview, &it.motion));
+    let original = if let AnyProposal::Original(it) = proposal { Some(it) } else { None };
+    let next = original.and_then(|it| checks::next_voters(overview, &it.motion));
     let next = genesis.faults().of(next.map_or(voters.len(), |next| next.len()));
     let quorum = proposal.votes_needed(overview, sizes(genesis, overview).quorum());
     let proposal = proposal.in_words();
     OpenProposal {
         id: proposal.id,
         proposed_by: those(&|id| state.owner_of(id) == Some(proposal.proposer)),
-        has_evidence: released.is_some_and(|it| it.has_evidence && it.motion.module().is_none()),
+        has_evidence: original.is_some_and(|it| it.has_evidence && it.motion.module().is_none()),
         next_n: next.n(),
         next_f: next.f(),
         quorum,
         voted: those(&|id| state.has_voted(&proposal, id)),
         not_voted: those(&|id| !state.has_voted(&proposal, id)),
         expires: date(proposal.expires),
-        warnings: released.map_or(Vec::new(), |it| checks::warnings(genesis, overview, &it.motion)),
+        warnings: original.map_or(Vec::new(), |it| checks::warnings(genesis, overview, &it.motion)),
         motion: proposal.motion,
     }
 }
@@ -246,7 +246,7 @@ proposal abab01ababababab: remove replica 6
   expires      2024-02-29T12:00:00.125Z
 ";
         assert_eq!(
-            open(&genesis("pbft", 7), &overview, AnyProposal::Released(&proposal)).to_string(),
+            open(&genesis("pbft", 7), &overview, AnyProposal::Original(&proposal)).to_string(),
             expected
         );
     }

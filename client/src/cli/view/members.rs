@@ -91,7 +91,7 @@ async fn approve(State(site): State<Site>, Json(Approval { id, sha256 }): Json<A
         let extended = ask::extended_proposals(client, &overview).await?;
         let found = ask::open_proposal((&overview, &extended), &id.to_string())?;
         let proposal = match found {
-            AnyProposal::Released(proposal) => proposal,
+            AnyProposal::Original(proposal) => proposal,
             AnyProposal::Extended(proposal) => {
                 configuring::check(client, &proposal.motion, false).await?;
                 return ask::send(client, &Operation::Approve(id)).await;
@@ -127,7 +127,7 @@ async fn approve(State(site): State<Site>, Json(Approval { id, sha256 }): Json<A
 
 fn proposal(client: &Client, overview: &Overview, proposal: AnyProposal<'_>) -> Value {
     let mut described = json!(report::open(client.genesis(), overview, proposal));
-    let AnyProposal::Released(proposal) = proposal else { return described };
+    let AnyProposal::Original(proposal) = proposal else { return described };
     if let Some((join, Seating::Replacing(leaver))) = proposal.motion.admission() {
         described["replacement"] = json!({ "leaver": leaver, "joiner": join.value.organization });
     }

@@ -1,8 +1,8 @@
 //! The switch to a higher cluster version: consents are relayed until a primary can order a complete set.
 //!
 //! A replica whose operator has not consented follows the votes on a switch, but neither votes for it nor journals it:
-//! the operator may still put an earlier release back, which would take the record for damage. Such a replica halts
-//! only when the switch is decided, so no liar's claim can stop it.
+//! the operator may still go back to a release without that version, which would take the record for damage. Such a replica
+//! halts only when the switch is decided, so no liar's claim can stop it.
 
 use super::message::Shared;
 use super::{Core, Hooks};

@@ -1,6 +1,6 @@
 //! Consents to a higher cluster version, and what a replica does at a switch to which its operator has not consented.
 //!
-//! The journal holds nothing that an earlier release cannot read until the operator has consented. So a replica without
+//! Until the operator has consented, a release without that version must be able to read the journal. So a replica without
 //! that consent takes no switch into its log, and stops once it learns that one is decided.
 
 use super::Raft;

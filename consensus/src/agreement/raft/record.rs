@@ -12,7 +12,7 @@
 //!
 //! All are in canonical encoding. A record cannot be removed, only replaced: so the end of the log is
 //! written with each entry, and falls only where another leader's entries replace a suffix. Named 4 and 5 are
-//! written only after the operator's consent to cluster version 2, so until then an earlier release reads the journal.
+//! written only after the operator's consent to cluster version 2.
 
 use crate::agreement::engine::JournalKey;
 use crate::common::membership::Member;

@@ -37,7 +37,7 @@ impl AnyReceipt {
         }
     }
 
-    /// As [`Self::to_json`], but in version 4 if JavaScript would round the request's numbers. Releases before 0.6 refuse that.
+    /// As [`Self::to_json`], but in version 4 if JavaScript would round the request's numbers.
     #[must_use]
     pub fn to_portable_json(&self) -> String {
         let large = self.request().map(Receipt::text).filter(|text| text.has_large_numbers());

@@ -87,7 +87,7 @@ impl EndorsedReceipt {
         Ok(Self { text: json.trim().to_owned(), receipt, disclosure, input, attestations })
     }
 
-    /// The text form, which releases before 0.6 refuse.
+    /// The text form.
     #[must_use]
     pub fn to_json(&self) -> String {
         let text = |(replica, signature)| AttestationText { replica, signature };

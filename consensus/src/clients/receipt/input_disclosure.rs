@@ -106,7 +106,7 @@ impl InputDisclosure {
         }
     }
 
-    /// The text form, which releases before 0.7 refuse.
+    /// The text form.
     #[must_use]
     pub fn to_json(&self) -> String {
         pretty(&Text {

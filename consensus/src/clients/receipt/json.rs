@@ -36,7 +36,7 @@ use std::collections::BTreeMap;
 /// Names the format and its version.
 const FORMAT: &str = "conclave receipt, version 1";
 
-/// The format of receipts of bundled requests and [`tagged`] operations, which earlier releases would take for altered.
+/// The format of receipts of bundled requests and [`tagged`] operations.
 const SECOND_FORMAT: &str = "conclave receipt, version 2";
 
 /// As version 2 or 3, but the numbers of the request are strings. JavaScript and jq would round those of a salted request.
@@ -108,7 +108,7 @@ impl Receipt {
     pub fn to_json(&self) -> String {
         let mut text = self.text();
         if text.format == FORMAT {
-            text.reading = text.reading.for_earlier_releases();
+            text.reading = text.reading.with_characters();
         }
         pretty(&text)
     }

@@ -1,10 +1,9 @@
 //! The request and the answer of a receipt in words. They are derived from its signed fields whenever a receipt is
 //! written or read, so that a text with a changed word is refused.
 //!
-//! Keys and values are compared as [`escaped`] writes them, with every character beyond ASCII as a number. Releases up
-//! to 0.2 show the characters that their compiler's Unicode tables regard as printable (`char::escape_debug`), and
-//! refuse every other text. So that they can verify new receipts, [`with_characters`] writes the text as they do. In a
-//! receipt that is read, each such character may be shown or written as a number.
+//! Keys and values are compared as [`escaped`] writes them, with every character beyond ASCII as a number. A receipt of
+//! version 1 shows the printable characters instead ([`with_characters`]). Which those are depends on the Unicode tables of the
+//! compiler that built its writer, so in a receipt that is read, each such character may be shown or written as a number.
 
 use super::{Receipt, ValueProof, application_words, call_words};
 use crate::common::outcome::Outcome;
@@ -98,8 +97,8 @@ impl Reading {
         Self { asked, answered: answered(&receipt.result) }
     }
 
-    /// Returns the words as releases up to 0.2 expect them.
-    pub(super) fn for_earlier_releases(self) -> Self {
+    /// The words as a receipt of version 1 shows them.
+    pub(super) fn with_characters(self) -> Self {
         let all = |lines: Vec<String>| lines.iter().map(|line| with_characters(line)).collect();
         Self { asked: all(self.asked), answered: all(self.answered) }
     }

@@ -141,7 +141,7 @@ impl Advice {
         self.encode().len() <= 64 << 10
     }
 
-    /// Reads an answer. That of an earlier release is [`Self::None`].
+    /// Reads an answer. One that is not advice is [`Self::None`].
     #[must_use]
     pub fn decode(answer: &[u8]) -> Self {
         let body = tagged::body(tagged::ADVICE, answer);

@@ -4,8 +4,7 @@ use super::BLOCK_ANSWER_BYTES_MAX;
 use std::collections::BTreeMap;
 
 /// The most that the clients of one organization take, from cluster version 3 on. The rest is more than the largest
-/// answer, which must fit before an application runs. A lower limit could refuse one of a block's first 14
-/// transactions, which released clients do not submit again.
+/// answer, which must fit before an application runs. The limit still admits a block's first 14 transactions.
 const ORGANIZATION_BYTES_MAX: usize = BLOCK_ANSWER_BYTES_MAX - (7 << 20);
 
 /// The bytes of a block's answers so far, in all and by organization.

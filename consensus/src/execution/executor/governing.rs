@@ -61,8 +61,8 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         self.consent.as_ref()
     }
 
-    /// Stores the operator's consent, durably, with a format that earlier releases refuse to open. Only then may a peer
-    /// learn of it: an earlier release would take a switch in its journal for damage, and discard its votes.
+    /// Stores the operator's consent, durably, with a format that releases without its version refuse to open. Only then
+    /// may a peer learn of it: such a release would take a switch in its journal for damage, and discard its votes.
     ///
     /// # Errors
     /// When the storage fails.

@@ -13,8 +13,7 @@ use crate::execution::storage::{Durability, Storage};
 use conclave_crypto::envelope::Envelope;
 use conclave_crypto::{mistake, reached};
 
-/// The reason for refusing a plain value. Its sender is a client of an earlier release, which can print nothing newer than
-/// [`Refusal::Malformed`]. Ledgers record these words, so they must not change.
+/// The reason for refusing a plain value. Ledgers record these words, so they must not change.
 const PLAIN_VALUE: &str = "this prefix is sealed, and takes only values that a client of release 0.6 or later has encrypted; \
     the value was not stored, but every replica has seen it";
 

@@ -1,7 +1,7 @@
 //! The operations of governance from cluster version 4 on, and their results.
 //!
-//! They have the tag [`EXTENDED_GOVERNANCE`](tagged::EXTENDED_GOVERNANCE), because the released types cannot gain variants. A cluster
-//! of an earlier version refuses them as it refuses any malformed transaction. A variant is only ever added at the end.
+//! They have the tag [`EXTENDED_GOVERNANCE`](tagged::EXTENDED_GOVERNANCE). A cluster of an earlier version refuses them as it refuses
+//! any malformed transaction. A variant is only ever added at the end.
 
 use super::seals::{
     GENERATIONS_MAX, Generation, OWN_SEALS_MAX, PREFIX_BYTES_MAX, RECIPIENTS_MAX, Recipient,
@@ -44,8 +44,8 @@ pub enum Operation {
         /// The organization.
         organization: String,
     },
-    /// Opens a proposal with its proposer's vote. Its result is a [reply](super::Reply) of the released kind, and the
-    /// released operations approve and withdraw it.
+    /// Opens a proposal with its proposer's vote. Its result is a [reply](super::Reply) of the original kind, and the
+    /// original operations approve and withdraw it.
     Propose(Motion),
     /// Reads those proposals.
     ListProposals,
@@ -55,7 +55,7 @@ pub enum Operation {
     PublishKey(Box<Signed<Recipient>>),
     /// Reads the key that this organization has last published.
     ShowKey(String),
-    /// Registers a client that may call only some applications. Its result is a [reply](super::Reply) of the released kind.
+    /// Registers a client that may call only some applications. Its result is a [reply](super::Reply) of the original kind.
     AddLimitedClient(Box<LimitedClient>),
     /// Reads the applications of those of these clients that are limited.
     ListCallable(Vec<ClientId>),
@@ -93,7 +93,7 @@ pub enum Motion {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListedMotion(ByteBuf);
 
-/// The proposals of extended motions. They have a list of their own, because earlier releases decode the other one.
+/// The proposals of extended motions. The state keeps them in a list of their own.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Proposals {

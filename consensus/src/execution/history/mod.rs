@@ -5,8 +5,7 @@
 //! go into an *index of deletes*. Blocks that an earlier release executed, or that were filled in after a state
 //! transfer, lack both; the [`Indexer`] derives them from batches and results. `link` and `delete_below` follow them.
 //!
-//! All of these rows are hints. No root covers them, and clients check what they lead to. They lie in tables whose
-//! readers in earlier releases ask only for other keys, so those releases still open the ledger.
+//! All of these rows are hints. No root covers them, and clients check what they lead to.
 //!
 //! | table     | key                                  | value                                                        |
 //! |-----------|--------------------------------------|--------------------------------------------------------------|

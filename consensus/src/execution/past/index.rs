@@ -7,7 +7,7 @@
 //! | `past/p/`, height (8), index (4), step (4)      | a put that a listing has read ahead: its [`Change`], wire            |
 //! | `past/through`                                  | the height and hash of the last indexed block, wire                  |
 //!
-//! No root covers these rows, and earlier releases ignore them. A ledger that was pruned keeps none.
+//! No root covers these rows. A ledger that was pruned keeps none.
 //!
 //! Rows are listed by key, but lie in blocks in the order of writing. A listing therefore leaves here the puts of each block that it will
 //! need for later pages, or each row would cost a whole block. All listings share them, and none displaces those of another.

@@ -85,7 +85,7 @@ pub fn restore_against<S: Storage>(
         draft.write(std::mem::take(&mut batch), Durability::Buffered)
     })?;
     if summary.version > ClusterVersion::FIRST {
-        // An earlier release would take the switch for damage.
+        // A release without this version would take the switch for damage.
         batch.put(Table::Meta, META_FORMAT, wire::encode(&format_of(summary.version)));
     }
     executor.install(&summary.target.header, &summary.target.certificate, batch)?;

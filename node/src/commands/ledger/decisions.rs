@@ -192,6 +192,6 @@ fn passed(
             &proposal.approvals,
         ))
     }
-    let released = registry.governance().into_iter().flat_map(|state| &state.closed);
-    released.filter_map(of).chain(registry.extended_proposals().closed.iter().filter_map(of))
+    let original = registry.governance().into_iter().flat_map(|state| &state.closed);
+    original.filter_map(of).chain(registry.extended_proposals().closed.iter().filter_map(of))
 }

@@ -1,8 +1,7 @@
 //! Measures how far a peer's clock is from this replica's.
 //!
 //! No message between replicas has the time, and none can gain a field. So each side sends its time, 8 bytes in
-//! milliseconds since 1970, least significant first, as a QUIC datagram every second. Earlier releases say in their
-//! transport parameters that they accept no datagrams, and are sent none.
+//! milliseconds since 1970, least significant first, as a QUIC datagram every second.
 //!
 //! If votes or a STATUS go to the peer anyway, the time rides in their packet. That halves the packets of an idle cluster.
 

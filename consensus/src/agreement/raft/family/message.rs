@@ -1,7 +1,7 @@
 //! The messages between replicas of Raft's relatives.
 //!
 //! A frame is a message of Raft with its own bytes, or the number 256 in four bytes and a [`Succession`]. Raft's messages begin
-//! with a smaller number. Only releases that know these messages accept a genesis of a relative.
+//! with a smaller number.
 
 use super::super::following::check_terms;
 use super::super::message::{self as raft, Append, Position};

@@ -150,7 +150,7 @@ impl ClientSession {
             .then(|| (settings.limits.request_bytes_max as usize).saturating_sub(overhead))
     }
 
-    /// A caller that sends one request at a time gets only receipts that earlier releases verify.
+    /// Whether a request is so large that it is signed as a bundle even if no other is ready.
     fn is_bundled_alone(&self, request: &Request) -> bool {
         let bytes = request.operations_bytes();
         (!self.config.receipts && bytes >= BUNDLED_ALONE_BYTES)
