@@ -51,7 +51,7 @@ fn reports(view: u64) -> [(u16, Message); 3] {
 /// Hands the messages to the engine, and returns whether it records, votes or decides anything, or changes its status.
 fn have_effect(network: PbftCluster, messages: Vec<(u16, Message)>) -> bool {
     let mut replica = network.into_replica(ME);
-    let before = replica.engine().status();
+    let before = replica.engine.status();
     let input = |(from, message)| Input::Message { from: ReplicaId(from), message };
     let step = replica.step(messages.into_iter().map(input));
     let acts = |effect: &Effect<Message>| match effect {
@@ -61,7 +61,7 @@ fn have_effect(network: PbftCluster, messages: Vec<(u16, Message)>) -> bool {
         Effect::Commit { .. } | Effect::Stable(_) | Effect::FetchState(_) => true,
         _ => false,
     };
-    step.write.is_some() || step.ready.iter().any(acts) || replica.engine().status() != before
+    step.write.is_some() || step.ready.iter().any(acts) || replica.engine.status() != before
 }
 
 fn refusal(network: &PbftCluster, (from, message): &(u16, Message)) -> Option<Reject> {

@@ -1,11 +1,12 @@
-//! Tests of which effects wait for the disk: [`Replica`] and its host, with an engine that emits the effects it is told
+//! Tests of which effects wait for the disk: the gate and its host, with an engine that emits the effects it is told
 //! to.
 
+use crate::common::driver::Gated;
 use conclave_consensus::agreement::engine::{
     After, Committed, DecodeContext, Effect, Engine, EngineStatus, Input, JournalKey, Record,
     Reject, To,
 };
-use conclave_consensus::agreement::replica::{Replica, WriteNumber};
+use conclave_consensus::agreement::replica::WriteNumber;
 use conclave_consensus::common::membership::Membership;
 use conclave_consensus::common::message::Batch;
 use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, Timestamp};
@@ -154,7 +155,7 @@ fn slots(records: &[Record]) -> Vec<u8> {
 
 #[test]
 fn a_send_waits_for_the_persists_before_it_and_for_none_after_it() {
-    let mut replica = Replica::new(Puppet);
+    let mut replica = Gated::new(Puppet);
     let step = replica.step([say(vec![Said::Send(1), Said::Persist(1), Said::Send(2)])]);
     assert_eq!(names(&step.ready), ["send 1"]);
     let write = step.write.expect("a record asks for a write");
@@ -164,11 +165,11 @@ fn a_send_waits_for_the_persists_before_it_and_for_none_after_it() {
 
 #[test]
 fn an_early_send_waits_for_the_persists_it_names_and_overtakes_what_waits_for_more() {
-    let mut replica = Replica::new(Puppet);
+    let mut replica = Gated::new(Puppet);
     let _ = replica.step([say(vec![Said::Persist(1), Said::Send(1), Said::Early(2, 1)])]);
     let step = replica.step([say(vec![Said::Early(3, 0), Said::Persist(2), Said::Early(4, 2)])]);
     assert_eq!(names(&step.ready), ["send 3"], "it waits for nothing");
-    assert_eq!(replica.waiting(), 3);
+    assert_eq!(replica.gate.waiting(), 3);
     assert_eq!(names(&replica.written(WriteNumber(1))), ["send 2", "send 1"]);
     let step = replica.step([say(vec![Said::Early(5, 1), Said::Send(6)])]);
     assert_eq!(names(&step.ready), ["send 5"], "the first write is durable");
@@ -177,7 +178,7 @@ fn an_early_send_waits_for_the_persists_it_names_and_overtakes_what_waits_for_mo
 
 #[test]
 fn commits_that_name_their_records_keep_their_order_and_overtake_later_records() {
-    let mut replica = Replica::new(Puppet);
+    let mut replica = Gated::new(Puppet);
     let _ = replica.step([say(vec![Said::Persist(1), Said::Persist(2)])]);
     let step = replica.step([say(vec![Said::Persist(3), Said::EarlyCommit(1, 2)])]);
     assert!(step.ready.is_empty());
@@ -189,19 +190,19 @@ fn commits_that_name_their_records_keep_their_order_and_overtake_later_records()
 
 #[test]
 fn effects_keep_their_order_across_steps_and_writes() {
-    let mut replica = Replica::new(Puppet);
+    let mut replica = Gated::new(Puppet);
     let first = replica.step([say(vec![Said::Persist(1), Said::Send(1)])]);
     let second =
         replica.step([say(vec![Said::Send(2)]), say(vec![Said::Persist(2), Said::Commit(3)])]);
     assert!(first.ready.is_empty() && second.ready.is_empty());
     assert_eq!(names(&replica.written(WriteNumber(1))), ["send 1", "send 2"]);
-    assert_eq!(replica.waiting(), 1);
+    assert_eq!(replica.gate.waiting(), 1);
     assert_eq!(names(&replica.written(WriteNumber(2))), ["commit 3"]);
 }
 
 #[test]
 fn a_report_of_a_later_write_covers_the_earlier_ones() {
-    let mut replica = Replica::new(Puppet);
+    let mut replica = Gated::new(Puppet);
     for name in 1..=3 {
         let _ = replica.step([say(vec![Said::Persist(name), Said::Send(name)])]);
     }
@@ -211,7 +212,7 @@ fn a_report_of_a_later_write_covers_the_earlier_ones() {
 
 #[test]
 fn a_lazy_record_holds_nothing_back_and_rides_on_the_next_write() {
-    let mut replica = Replica::new(Puppet);
+    let mut replica = Gated::new(Puppet);
     let step = replica.step([say(vec![Said::Commit(1), Said::Lazy(7), Said::Send(1)])]);
     assert_eq!(names(&step.ready), ["commit 1", "send 1"]);
     assert!(step.write.is_none());
@@ -221,7 +222,7 @@ fn a_lazy_record_holds_nothing_back_and_rides_on_the_next_write() {
 
 #[test]
 fn lazy_records_cannot_gather_without_bound() {
-    let mut replica = Replica::new(Puppet);
+    let mut replica = Gated::new(Puppet);
     let mut written = 0;
     for _ in 0..5000 {
         if let Some(write) = replica.step([say(vec![Said::Lazy(1)])]).write {
@@ -233,15 +234,16 @@ fn lazy_records_cannot_gather_without_bound() {
 
 #[test]
 fn the_last_write_of_a_clean_stop_holds_lazy_records_and_the_engines_last_ones() {
-    let mut replica = Replica::new(Puppet);
+    let mut replica = Gated::new(Puppet);
     let _ = replica.step([say(vec![Said::Lazy(7)])]);
-    assert_eq!(slots(&replica.shutdown().expect("the engine has a last record").records), [7, 99]);
+    let write = replica.gate.last_write(replica.engine.shutdown());
+    assert_eq!(slots(&write.expect("the engine has a last record").records), [7, 99]);
 }
 
 #[test]
 #[should_panic(expected = "never issued")]
 fn a_report_of_a_write_that_was_never_issued_panics() {
-    let mut replica = Replica::new(Puppet);
+    let mut replica = Gated::new(Puppet);
     let _ = replica.written(WriteNumber(1));
 }
 

@@ -1,17 +1,17 @@
 //! Holds an engine's effects back until the journal records that they depend on are durable. No other module makes an
 //! effect wait for the disk.
 //!
-//! [`Replica`] drives one engine. A step takes every input that is at hand, and returns at most one journal write and
-//! the effects that may be carried out at once. All other effects wait until [`Replica::written`] says that the writes
-//! before them are durable. The engine does not wait for the disk meanwhile, unless the disk is far behind: while one
-//! fsync runs, the engine takes further steps, and their records gather into one larger write.
+//! [`DurabilityGate::order`] takes the effects of one step, and returns at most one journal write and the effects that may
+//! be carried out at once. All others wait until [`DurabilityGate::written`] says that the writes before them are durable.
+//! The engine does not wait for the disk meanwhile, unless the disk is far behind: while one fsync runs, the engine takes
+//! further steps, and their records gather into one larger write.
 //!
 //! Invariant: an effect leaves this module only after every non-lazy [`Record`] that the engine emitted before it is
 //! durable. Two kinds may leave earlier: a Send or Commit that names how many Persists it waits for
 //! ([`After::Persists`]), and an effect that depends on no record (`rests_on_no_record`). A lazy record is written
 //! together with the next record that is not lazy.
 
-use crate::agreement::engine::{After, Effect, Engine, Input, Record};
+use crate::agreement::engine::{After, Effect, Record};
 use conclave_crypto::{mistake, reached};
 use std::collections::VecDeque;
 
@@ -22,7 +22,7 @@ pub struct WriteNumber(pub u64);
 /// Records that become durable together.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JournalWrite {
-    /// This write's number; the journal's owner reports it by [`Replica::written`].
+    /// This write's number; the journal's owner reports it by [`DurabilityGate::written`].
     pub number: WriteNumber,
     /// The records in the order in which the engine emitted them: of several with the same key the last one counts.
     pub records: Vec<Record>,
@@ -44,15 +44,14 @@ const LAZY_MAX: usize = 1024;
 /// here might as well be lost on the network, and engines send again what matters.
 const SENDS_MAX: usize = 1 << 16;
 
-/// One engine and the effects that wait for its journal.
-pub struct Replica<E: Engine> {
-    engine: E,
+/// Holds effects back until the records that they depend on are durable.
+pub struct DurabilityGate<M> {
     issued: WriteNumber,
     durable: WriteNumber,
     lazy: Vec<Record>,
-    waiting: VecDeque<(WriteNumber, Effect<E::Message>)>,
+    waiting: VecDeque<(WriteNumber, Effect<M>)>,
     /// Sends and Commits with the number of Persists that each waits for, in the order in which they were emitted.
-    early: VecDeque<(u64, Effect<E::Message>)>,
+    early: VecDeque<(u64, Effect<M>)>,
     /// The number of Persists emitted, and (`persists_durable`) how many of them are durable.
     persists: u64,
     persists_durable: u64,
@@ -60,12 +59,9 @@ pub struct Replica<E: Engine> {
     writes: VecDeque<(WriteNumber, u64)>,
 }
 
-impl<E: Engine> Replica<E> {
-    /// Drives this engine. No effect waits yet.
-    #[must_use]
-    pub fn new(engine: E) -> Self {
+impl<M> Default for DurabilityGate<M> {
+    fn default() -> Self {
         Self {
-            engine,
             issued: WriteNumber(0),
             durable: WriteNumber(0),
             lazy: Vec::new(),
@@ -76,40 +72,18 @@ impl<E: Engine> Replica<E> {
             writes: VecDeque::new(),
         }
     }
+}
 
-    /// The engine, read-only.
-    #[must_use]
-    pub fn engine(&self) -> &E {
-        &self.engine
-    }
-
-    /// The engine, for the calls that have no effects.
-    pub(crate) fn engine_mut(&mut self) -> &mut E {
-        &mut self.engine
-    }
-
+impl<M> DurabilityGate<M> {
     /// How many effects wait for the journal.
     #[must_use]
     pub fn waiting(&self) -> usize {
         self.waiting.len() + self.early.len()
     }
 
-    /// Runs the engine on these inputs, in order.
+    /// Takes the effects of one step, in the order in which the engine emitted them.
     #[must_use]
-    pub fn step(
-        &mut self,
-        inputs: impl IntoIterator<Item = Input<E::Message>>,
-    ) -> Step<E::Message> {
-        let mut effects = Vec::new();
-        for input in inputs {
-            effects.append(&mut self.engine.handle(input));
-        }
-        self.order(effects)
-    }
-
-    /// Takes the effects that the engine emitted while it recovered, as if a step had emitted them.
-    #[must_use]
-    pub fn order(&mut self, effects: Vec<Effect<E::Message>>) -> Step<E::Message> {
+    pub fn order(&mut self, effects: Vec<Effect<M>>) -> Step<M> {
         let mut records = Vec::new();
         let next = WriteNumber(self.issued.0 + 1);
         let mut ready = Vec::new();
@@ -156,7 +130,7 @@ impl<E: Engine> Replica<E> {
         Step { write, ready }
     }
 
-    fn may_wait(&self, effect: &Effect<E::Message>) -> bool {
+    fn may_wait(&self, effect: &Effect<M>) -> bool {
         !matches!(effect, Effect::Send { .. }) || self.waiting() < SENDS_MAX
     }
 
@@ -165,7 +139,7 @@ impl<E: Engine> Replica<E> {
     /// # Panics
     /// If `number` was never issued: then the journal's owner is broken.
     #[must_use]
-    pub fn written(&mut self, number: WriteNumber) -> Vec<Effect<E::Message>> {
+    pub fn written(&mut self, number: WriteNumber) -> Vec<Effect<M>> {
         assert!(number <= self.issued, "write {number:?} was never issued");
         self.durable = self.durable.max(number);
         while let Some((write, count)) = self.writes.front() {
@@ -192,11 +166,11 @@ impl<E: Engine> Replica<E> {
         ready
     }
 
-    /// The last write of a clean stop: the lazy records that still wait and those of [`Engine::shutdown`].
+    /// The last write of a clean stop: the lazy records that still wait and the engine's `last` ones.
     #[must_use]
-    pub fn shutdown(&mut self) -> Option<JournalWrite> {
+    pub fn last_write(&mut self, mut last: Vec<Record>) -> Option<JournalWrite> {
         let mut records = std::mem::take(&mut self.lazy);
-        records.append(&mut self.engine.shutdown());
+        records.append(&mut last);
         (!records.is_empty()).then(|| {
             self.issued = WriteNumber(self.issued.0 + 1);
             JournalWrite { number: self.issued, records }

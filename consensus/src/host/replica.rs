@@ -1,4 +1,5 @@
-//! The owner of the engine: hands it events, and passes each of its effects on.
+//! Drives the engine without IO, so that the node and the simulator run the same code: turns events into its inputs, and
+//! its effects into outputs.
 
 use super::leases::{LeaseNews, LeaseVoter};
 use super::notices::Notices;
@@ -7,7 +8,7 @@ use crate::agreement::candidacy::TransferRefusal;
 use crate::agreement::engine::{Effect, Engine, Input, Reject, Suspicion, To};
 use crate::agreement::links::Links;
 use crate::agreement::lost_journals::{EchoOrder, EchoRefusal, EchoState};
-use crate::agreement::replica::{JournalWrite, Replica, Step, WriteNumber};
+use crate::agreement::replica::{DurabilityGate, JournalWrite, WriteNumber};
 use crate::common::join::Join;
 use crate::common::message::{Batch, EpochEnd, SignedRequest};
 use crate::common::roster::Roster;
@@ -98,12 +99,13 @@ pub enum ReplicaOutput<M> {
     },
 }
 
-/// The owner of an engine.
+/// Owns an engine, and decides what it is told and when each of its effects is carried out.
 ///
 /// The caller hands it all events that have arrived by [`Self::handle`], and then calls [`Self::step`]. After each of
 /// these calls it carries out at once what [`Self::poll`] returns, until that is `None`.
 pub struct ReplicaHost<E: Engine> {
-    replica: Replica<E>,
+    engine: E,
+    gate: DurabilityGate<E::Message>,
     inputs: Vec<Input<E::Message>>,
     requests: Vec<Arc<SignedRequest>>,
     write: Option<JournalWrite>,
@@ -125,7 +127,8 @@ impl<E: Engine> ReplicaHost<E> {
     #[must_use]
     pub fn new(engine: E, recovered: Vec<Effect<E::Message>>) -> Self {
         let mut host = Self {
-            replica: Replica::new(engine),
+            engine,
+            gate: DurabilityGate::default(),
             inputs: Vec::new(),
             requests: Vec::new(),
             write: None,
@@ -139,8 +142,7 @@ impl<E: Engine> ReplicaHost<E> {
             lease_tick_ms: None,
             roster: None,
         };
-        let step = host.replica.order(recovered);
-        host.take(step);
+        host.order(recovered);
         host
     }
 
@@ -159,19 +161,19 @@ impl<E: Engine> ReplicaHost<E> {
     /// Read access to the engine.
     #[must_use]
     pub fn engine(&self) -> &E {
-        self.replica.engine()
+        &self.engine
     }
 
     /// Gives up the host, for a test that inspects the effects of the next step.
     #[must_use]
-    pub fn into_replica(self) -> Replica<E> {
-        self.replica
+    pub fn into_parts(self) -> (E, DurabilityGate<E::Message>) {
+        (self.engine, self.gate)
     }
 
     /// How many effects wait for the journal.
     #[must_use]
     pub fn waiting(&self) -> usize {
-        self.replica.waiting()
+        self.gate.waiting()
     }
 
     /// Whether a stop was asked for, and if so whether a clean one.
@@ -204,7 +206,7 @@ impl<E: Engine> ReplicaHost<E> {
             }
             ReplicaEvent::Request(request) => self.requests.push(request),
             ReplicaEvent::Written(number) => {
-                let ready = self.replica.written(number);
+                let ready = self.gate.written(number);
                 self.release(ready);
             }
             ReplicaEvent::StableStored(height) => self.truncate = self.truncate.max(Some(height)),
@@ -213,15 +215,13 @@ impl<E: Engine> ReplicaHost<E> {
 
     /// Shows the engine its connections. The caller does this before each step in which a tick is due.
     pub fn observe_links(&mut self, links: &dyn Links) {
-        self.replica.engine_mut().observe_links(links);
+        self.engine.observe_links(links);
     }
 
     /// Shows the engine the ledger's headers. The caller does this before each step in which a tick is due.
     pub fn compare_headers<S: Storage>(&mut self, ledger: &LedgerHandle<S>) {
         // The ledger's owner reports a storage that fails.
-        self.replica
-            .engine_mut()
-            .compare_headers(&|height| Some(ledger.header(height).ok()??.hash()));
+        self.engine.compare_headers(&|height| Some(ledger.header(height).ok()??.hash()));
     }
 
     /// Gives the engine the operator's order to echo the survivors.
@@ -229,7 +229,7 @@ impl<E: Engine> ReplicaHost<E> {
     /// # Errors
     /// As [`Engine::order_echo`].
     pub fn order_echo(&mut self, order: &EchoOrder) -> Result<EchoState, EchoRefusal> {
-        self.replica.engine_mut().order_echo(order)
+        self.engine.order_echo(order)
     }
 
     /// Has the engine transfer the lead in the next step, to this replica or to any.
@@ -237,8 +237,8 @@ impl<E: Engine> ReplicaHost<E> {
     /// # Errors
     /// As [`Engine::order_transfer`].
     pub fn order_transfer(&mut self, to: Option<ReplicaId>) -> Result<(), TransferRefusal> {
-        self.replica.engine_mut().order_transfer(to)?;
-        if to.is_none() || to != self.replica.engine().status().primary {
+        self.engine.order_transfer(to)?;
+        if to.is_none() || to != self.engine.status().primary {
             self.handle(ReplicaEvent::Input(Input::TransferLeadership));
         }
         Ok(())
@@ -248,7 +248,7 @@ impl<E: Engine> ReplicaHost<E> {
     /// engine has the last requests of their connections too.
     pub fn abandon_sessions(&mut self, sessions: impl IntoIterator<Item = (ClientId, SessionId)>) {
         for (client, session) in sessions {
-            self.replica.engine_mut().abandon_session(client, session);
+            self.engine.abandon_session(client, session);
         }
     }
 
@@ -267,13 +267,16 @@ impl<E: Engine> ReplicaHost<E> {
             let (monotonic_ms, wall) = *now.insert(read());
             Input::Tick { monotonic_ms, wall }
         });
-        let step = self.replica.step(self.inputs.drain(..).chain(tick));
-        self.take(step);
+        let mut effects = Vec::new();
+        for input in self.inputs.drain(..).chain(tick) {
+            effects.append(&mut self.engine.handle(input));
+        }
+        self.order(effects);
         if let (Some(now), Some(notices), Some(roster)) = (now, &mut self.notices, &self.roster) {
-            let notice = notices.due(roster, self.replica.engine().is_ready_to_vote(), now);
+            let notice = notices.due(roster, self.engine.is_ready_to_vote(), now);
             self.requests.extend(notice.map(Arc::new));
             if roster.configuration.is_governed() {
-                let status = self.replica.engine().status();
+                let status = self.engine.status();
                 let vote = self.lease_voter.due(&status, roster, notices, now);
                 // As the first input of the next step, the vote reaches the engine in the view that it was cast in.
                 self.inputs.extend(vote.map(|vote| Input::Requests(vec![vote])));
@@ -282,8 +285,9 @@ impl<E: Engine> ReplicaHost<E> {
         }
     }
 
-    fn take(&mut self, step: Step<E::Message>) {
+    fn order(&mut self, effects: Vec<Effect<E::Message>>) {
         debug_assert!(self.write.is_none(), "a write is taken out before the next step");
+        let step = self.gate.order(effects);
         self.write = step.write;
         self.release(step.ready);
     }
@@ -325,7 +329,7 @@ impl<E: Engine> ReplicaHost<E> {
             self.ready.clear();
         }
         Some(match effect {
-            Effect::Persist(_) => unreachable!("a replica keeps records to itself"),
+            Effect::Persist(_) => unreachable!("the gate turns records into writes"),
             Effect::Send { to, message, .. } => ReplicaOutput::Send { to, message },
             Effect::Commit { committed, .. } => {
                 ReplicaOutput::Ledger(LedgerTask::Commit(Box::new(committed)))
@@ -367,6 +371,6 @@ impl<E: Engine> ReplicaHost<E> {
     /// The last write of a clean stop.
     #[must_use]
     pub fn last_write(&mut self) -> Option<JournalWrite> {
-        if self.ended { None } else { self.replica.shutdown() }
+        if self.ended { None } else { self.gate.last_write(self.engine.shutdown()) }
     }
 }

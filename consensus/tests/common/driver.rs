@@ -1,12 +1,40 @@
 //! Every harness gives its [`ReplicaHost`] a queue of inputs and a journal in memory.
 
 use conclave_consensus::agreement::engine::{Effect, Engine, Input, JournalKey, Record};
-use conclave_consensus::agreement::replica::JournalWrite;
+use conclave_consensus::agreement::replica::{DurabilityGate, JournalWrite, Step, WriteNumber};
 use conclave_consensus::common::types::{Sequence, Timestamp};
 use conclave_consensus::host::{ReplicaEvent, ReplicaHost, ReplicaOutput};
 use rand::RngExt;
 use rand::rngs::StdRng;
 use std::collections::{BTreeMap, VecDeque};
+
+/// An engine and its gate without a host, for tests that look at the effects of single steps.
+pub struct Gated<E: Engine> {
+    pub engine: E,
+    pub gate: DurabilityGate<E::Message>,
+}
+
+impl<E: Engine> Gated<E> {
+    pub fn new(engine: E) -> Self {
+        Self { engine, gate: DurabilityGate::default() }
+    }
+
+    pub fn of(host: ReplicaHost<E>) -> Self {
+        let (engine, gate) = host.into_parts();
+        Self { engine, gate }
+    }
+
+    pub fn step(
+        &mut self,
+        inputs: impl IntoIterator<Item = Input<E::Message>>,
+    ) -> Step<E::Message> {
+        self.gate.order(inputs.into_iter().flat_map(|input| self.engine.handle(input)).collect())
+    }
+
+    pub fn written(&mut self, number: WriteNumber) -> Vec<Effect<E::Message>> {
+        self.gate.written(number)
+    }
+}
 
 /// A host and the inputs that wait for it. Each input gets a step of its own.
 pub struct Driver<E: Engine> {

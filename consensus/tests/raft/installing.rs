@@ -2,7 +2,7 @@
 
 use super::lone::{Lone, append, at, entry, heartbeat, vote_request};
 use crate::common::cluster::RaftCluster;
-use crate::common::driver::journal_of;
+use crate::common::driver::{Gated, journal_of};
 use conclave_consensus::agreement::engine::{Effect, Engine as _, Input, JournalKey};
 use conclave_consensus::agreement::raft::Raft;
 use conclave_consensus::agreement::raft::message::Message;
@@ -117,7 +117,7 @@ fn a_crash_at_any_point_between_state_and_journal_leads_to_the_same_log() {
 fn begin_and_end_of_the_log_become_durable_together_and_before_the_journal_is_cut() {
     let mut lone = Lone::with_log(3, 1, &[1; 4], 0);
     let installed = lone.put_state(&state());
-    let mut replica = lone.replica.host.into_replica();
+    let mut replica = Gated::of(lone.replica.host);
     let step = replica.step([installed]);
     let write = step.write.unwrap();
     for slot in [1, 2, 3].map(JournalKey::Named) {

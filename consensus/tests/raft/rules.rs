@@ -2,6 +2,7 @@
 
 use super::lone::{Lone, append, appended, at, entry, heartbeat, vote_request};
 use crate::common::cluster::RaftCluster;
+use crate::common::driver::Gated;
 use crate::common::fixture::client_key;
 use conclave_consensus::agreement::engine::{Effect, Engine, Input, JournalKey};
 use conclave_consensus::agreement::raft::RecoverError;
@@ -47,7 +48,7 @@ fn no_message_of_a_term_leaves_before_the_disk_holds_term_and_vote() {
     for message in asked {
         let mut lone = Lone::new(3);
         lone.pass(500);
-        let mut replica = lone.replica.host.into_replica();
+        let mut replica = Gated::of(lone.replica.host);
         let said = message.to_string();
         let step = replica.step([Input::Message { from: ReplicaId(1), message }]);
         assert!(!step.ready.iter().any(is_send), "{said}");
@@ -115,7 +116,7 @@ fn an_entry_is_executed_once_the_log_is_durable_up_to_that_entry() {
     let mut lone = Lone::new(1);
     lone.pass(10);
     let request = crate::common::fixture::request(&Digest::ZERO, 1, 1);
-    let mut replica = lone.replica.host.into_replica();
+    let mut replica = Gated::of(lone.replica.host);
     let write = replica.step([Input::Requests(vec![request])]).write.unwrap();
     let effects = replica.written(write.number);
     let commit = effects.iter().rev().find(|effect| matches!(effect, Effect::Commit { .. }));
@@ -133,7 +134,7 @@ fn entries_of_earlier_terms_are_executed_once_the_one_that_commits_them_is_durab
     let mut lone = Lone::with_log(3, 1, &[1, 1], 0);
     let term = lone.lead();
     let message = appended(term, 3);
-    let mut replica = lone.replica.host.into_replica();
+    let mut replica = Gated::of(lone.replica.host);
     let effects = replica.step([Input::Message { from: ReplicaId(1), message }]).ready;
     let after: Vec<_> = effects
         .iter()
@@ -186,7 +187,7 @@ fn the_beginning_of_the_log_is_recorded_before_entries_are_dropped() {
         state_root,
         next: None,
     };
-    let mut replica = lone.replica.host.into_replica();
+    let mut replica = Gated::of(lone.replica.host);
     let step = replica.step([Input::Checkpointed(checkpointed)]);
     let write = step.write.unwrap();
     assert!(write.records.iter().any(|record| record.key == JournalKey::Named(3) && !record.lazy));

@@ -26,7 +26,7 @@ thread_local! {
     static HELPS_BEFORE_SLEEP: Cell<bool> = const { Cell::new(false) };
 }
 
-/// The replica and its queue of events.
+/// Decides which thread runs the replica's next step: its own, or the one that delivers an event.
 pub(crate) struct ReplicaCell<E: Engine> {
     inbox: Arc<Inbox<ReplicaEvent<E::Message>>>,
     /// `None` before its thread starts and after it ends.
@@ -183,7 +183,7 @@ impl<E: Engine + 'static> ReplicaCell<E> {
     }
 }
 
-/// The executor and its queue of tasks.
+/// Decides which thread runs the executor's next task: its own, or the one whose step decided a small block.
 pub(crate) struct ExecutorCell<M> {
     inbox: Arc<Inbox<Task>>,
     /// `None` before its thread starts and after it ends.

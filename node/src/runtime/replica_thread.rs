@@ -1,4 +1,5 @@
-//! The replica thread: takes what has arrived, steps the engine, carries out the effects.
+//! The replica's IO: takes what has arrived, steps the host, and carries out its outputs. Any thread that holds the
+//! replica's cell may run this code.
 //!
 //! It never waits for a socket, and waits for the disk only when the journal is far behind. [`ReplicaHost`] decides
 //! what is sent, and when.
@@ -48,7 +49,7 @@ const DRAIN_MAX: usize = 512;
 /// The most events that another thread takes at once while the replica's own thread sleeps.
 const HELP_MAX: usize = 64;
 
-/// The replica's host, and everything that is needed to carry out its outputs.
+/// Connects a [`ReplicaHost`] to the node's journal, network, queues, clocks and metrics.
 pub(crate) struct ReplicaThread<E: Engine> {
     pub host: ReplicaHost<E>,
     pub inbox: Arc<Inbox<ReplicaEvent<E::Message>>>,

@@ -2,7 +2,7 @@
 //!
 //! A Commit, a Send that waits for all and the like may leave only once every Persist that was emitted before them is
 //! on the disk. They leave in the order in which they were emitted, so that a queue of counts is enough for the check.
-//! The code under test is [`Replica`](conclave_consensus::agreement::replica::Replica), which the node uses too.
+//! The code under test is [`DurabilityGate`](conclave_consensus::agreement::replica::DurabilityGate), which the node uses too.
 
 use conclave_consensus::agreement::candidacy::{Candidacy, TransferRefusal};
 use conclave_consensus::agreement::engine::{

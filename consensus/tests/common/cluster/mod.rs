@@ -16,11 +16,11 @@ pub use raft::RaftCluster;
 pub use wires::{Link, Wires};
 
 use crate::common::Ledger;
-use crate::common::driver::{Driver, Journal, PendingWrites, journal_of};
+use crate::common::driver::{Driver, Gated, Journal, PendingWrites, journal_of};
 use crate::common::fixture::{EPOCH_MS, TICK_MS, client_key, genesis, limits, request};
 use crate::common::start::{Start, Startable};
 use conclave_consensus::agreement::engine::{Committed, Engine, Evidence, Input, Suspicion, To};
-use conclave_consensus::agreement::replica::Replica;
+
 use conclave_consensus::common::dispute::Dispute;
 use conclave_consensus::common::membership::{Genesis, Limits};
 use conclave_consensus::common::message::{
@@ -277,8 +277,8 @@ impl<E: Clustered> Cluster<E> {
     }
 
     /// Ends the run, and takes one replica out of its host.
-    pub fn into_replica(mut self, id: u16) -> Replica<E> {
-        self.nodes.remove(&id).expect("the replica is up").replica.host.into_replica()
+    pub fn into_replica(mut self, id: u16) -> Gated<E> {
+        Gated::of(self.nodes.remove(&id).expect("the replica is up").replica.host)
     }
 
     /// Flips something in this replica's ledger: from here on its headers differ.
