@@ -164,10 +164,10 @@ impl Archive {
         let (name, bytes) = self.snapshot(listed);
         let (input, secret) =
             (BufReader::with_capacity(1 << 20, bytes), Digest::from_bytes(rand::random()));
-        let read = snapshot_file::read_against(
+        let read = snapshot_file::read(
             input,
             genesis,
-            self.members().clone(),
+            Some(self.members().clone()),
             &secret,
             &mut |part| {
                 if let Part::Row(Table::Store, key, row) = part

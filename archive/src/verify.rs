@@ -270,13 +270,10 @@ fn check_snapshot(
     let show = |done| progress(done, listed.bytes);
     let input = BufReader::with_capacity(1 << 20, Counted { bytes, count: 0, show: &show });
     let secret = Digest::from_bytes(rand::random());
-    let read = snapshot_file::read_against(
-        input,
-        genesis,
-        archive.members().clone(),
-        &secret,
-        &mut |_| Ok(()),
-    );
+    let read =
+        snapshot_file::read(input, genesis, Some(archive.members().clone()), &secret, &mut |_| {
+            Ok(())
+        });
     let header = read.map_err(|error| ArchiveError::of_snapshot(&name, error))?.target.header;
     listed.check_height(header.height)?;
     Ok(header)

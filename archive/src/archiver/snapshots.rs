@@ -142,7 +142,7 @@ impl<S: Storage> Writer<S> {
             }
             Ok::<_, ArchiveError>(chunk)
         });
-        let summary = snapshot_file::read(Chunks::new(uploaded), &genesis, &secret, &mut |_| Ok(())).map_err(|error| {
+        let summary = snapshot_file::read(Chunks::new(uploaded), &genesis, None, &secret, &mut |_| Ok(())).map_err(|error| {
             if matches!(error, SnapshotError::Read(_)) {
                 return ArchiveError::of_snapshot(&name, error);
             }

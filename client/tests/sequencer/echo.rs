@@ -2,7 +2,7 @@
 
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::applications::{Answer, Failure, Request};
-use conclave_consensus::execution::kv::KeyValueStore;
+use conclave_consensus::execution::kv::{Budget, KeyValueStore};
 use conclave_consensus::execution::state_machine::{Context, StateMachine, StateView};
 use conclave_consensus::execution::storage::StorageError;
 
@@ -18,13 +18,14 @@ impl StateMachine for StoreWithEcho {
         view: &mut dyn StateView,
         context: &Context<'_>,
         operations: &[u8],
+        _: Option<&mut Budget>,
     ) -> Result<Vec<u8>, StorageError> {
         let reply = match Request::decode(operations).map(|it| (it.application, it.json)) {
             Some(("echo", _)) if context.height < FIRST_FREE => Err(Failure::Busy),
             Some(("echo", "0")) => Err(Failure::Refused("größer als 0\n".to_owned())),
             Some(("echo", json)) => Ok(json.to_owned()),
             Some(("crowded", _)) => Err(Failure::Busy),
-            Some(_) | None => return KeyValueStore.execute(view, context, operations),
+            Some(_) | None => return KeyValueStore.execute(view, context, operations, None),
         };
         Ok(Answer { writes: Vec::new(), reply }.encode())
     }

@@ -298,7 +298,8 @@ impl Shared {
     fn on_query(&mut self, id: ReplicaId, frame: &[u8]) -> Vec<u8> {
         let Frame { token, body: query } = Frame::decode(frame, 4 << 20).unwrap();
         let ledger = self.replicas[usize::from(id.0)].executor.reader();
-        let mut reply = BrowseServer::open(ledger).unwrap().serve(&query, false).unwrap().reply;
+        let mut reply =
+            BrowseServer::open(ledger).unwrap().serve(None, &query, false).unwrap().reply;
         if let Some(lie) = &mut self.lie {
             lie(id, &query, &mut reply);
         }
@@ -323,7 +324,7 @@ impl Shared {
                         self.replicas[usize::from(id.0)].received.insert(request.digest());
                     }
                     let executor = &self.replicas[usize::from(id.0)].executor;
-                    if let Some(replies) = executor.lookup(&request).unwrap() {
+                    if let Some(replies) = executor.lookup(&request).unwrap().map(|it| it.replies) {
                         let _ = out.send(wire::encode(&NodeFrame::Replies(Box::new(replies))));
                     } else if batch.iter().all(|other| other.digest() != request.digest()) {
                         batch.push(Arc::new(request));

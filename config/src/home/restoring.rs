@@ -27,7 +27,7 @@ pub fn adopt(
     journals: Vec<Vec<(JournalKey, Vec<u8>)>>,
 ) -> Result<Adopted, String> {
     let now = Timestamp(UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64);
-    let adopted = Raft::adopt_at(genesis, journals, now)
+    let adopted = Raft::adopt(genesis, journals, now)
         .map_err(|error| format!("a pack is of no use: {error}"))?;
     if !adopted.voters.contains(&id) {
         return Err(format!(

@@ -562,16 +562,6 @@ impl ReplicaRole {
     }
 }
 
-/// The names of two roles, for programs that compare [`EngineStatus::role`] themselves.
-pub mod role {
-    use super::ReplicaRole;
-
-    /// The name of [`ReplicaRole::Rejoining`].
-    pub const REJOINING: &str = ReplicaRole::Rejoining.name();
-    /// The name of [`ReplicaRole::RolledBack`].
-    pub const ROLLED_BACK: &str = ReplicaRole::RolledBack.name();
-}
-
 /// The state of an engine, for people and metrics.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EngineStatus {

@@ -265,9 +265,6 @@ impl RequestQueue {
         proposable > 0 && proposable >= on_their_way.sum::<usize>().min(batch_requests_max as usize)
     }
 
-    /// Does nothing. It was released, and stays for programs outside the workspace.
-    pub fn sample_demand(&mut self) {}
-
     /// Removes a request that was decided in the batch of this height, and those whose answers its client acknowledges
     /// with it. Returns for how long the request was its client's oldest, if it was. Any part of this time beyond
     /// `timeout_ms` also counts for the client's next oldest request: a primary may let a client wait long once, but

@@ -37,13 +37,6 @@ impl Faults {
         matches!(self, Self::Byzantine)
     }
 
-    /// The former name of [`Self::replicas_may_lie`].
-    #[deprecated(note = "use `replicas_may_lie`")]
-    #[must_use]
-    pub const fn are_proven_against(self) -> bool {
-        self.replicas_may_lie()
-    }
-
     /// The fewest voters of a cluster. With fewer than four, no replica may lie.
     #[must_use]
     pub const fn voters_min(self) -> usize {

@@ -42,7 +42,7 @@ pub trait StateView: TableReader {
 /// The state machine that the ledger replicates.
 pub trait StateMachine: Send + Sync + 'static {
     /// Executes one transaction and returns the answer in the state machine's own encoding. A refusal is an answer too
-    /// and must leave the view as it was.
+    /// and must leave the view as it was. From cluster version 3 on there is a budget, to which the work is charged.
     ///
     /// # Errors
     /// Only when the storage fails.
@@ -51,21 +51,8 @@ pub trait StateMachine: Send + Sync + 'static {
         view: &mut dyn StateView,
         context: &Context<'_>,
         operations: &[u8],
+        budget: Option<&mut Budget>,
     ) -> Result<Vec<u8>, StorageError>;
-
-    /// As [`Self::execute`], and charges the transaction's work to a budget; from cluster version 3 on.
-    ///
-    /// # Errors
-    /// Only when the storage fails.
-    fn execute_within(
-        &self,
-        view: &mut dyn StateView,
-        context: &Context<'_>,
-        operations: &[u8],
-        _budget: &mut Budget,
-    ) -> Result<Vec<u8>, StorageError> {
-        self.execute(view, context, operations)
-    }
 
     /// Amends the results of a block's transactions, in order, once all of them have run; from cluster version 2 on. A
     /// result keeps its length.

@@ -59,14 +59,6 @@ pub enum Offence {
     },
 }
 
-#[allow(non_upper_case_globals, reason = "these stand in for variants, also in patterns")]
-impl Offence {
-    /// The released name of [`Self::SessionAttachment`].
-    pub const Attached: Self = Self::SessionAttachment;
-    /// The released name of [`Self::StatusQuery`].
-    pub const Asked: Self = Self::StatusQuery;
-}
-
 impl Offence {
     /// The offence of a peer whose frame was refused for this reason; `None` if a correct peer may send such a frame.
     #[must_use]

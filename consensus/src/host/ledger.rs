@@ -509,7 +509,7 @@ impl<S: Storage, M: StateMachine, C> LedgerHost<S, M, C> {
         if rejoining || self.executor.diverged().is_some() || self.executor.is_disputed() {
             return Ok(Recorded::NoAnswerThrough(Sequence(0)));
         }
-        let found = self.executor.lookup_measured(request)?;
+        let found = self.executor.lookup(request)?;
         Ok(found.map_or_else(
             || Recorded::NoAnswerThrough(self.executor.height()),
             |found| Recorded::Answer(Box::new(found)),

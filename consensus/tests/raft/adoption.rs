@@ -3,12 +3,12 @@
 use super::lone::{Lone, append, at};
 use crate::common::fixture::{genesis, limits};
 use conclave_consensus::agreement::raft::{Adopted, Raft};
-use conclave_consensus::common::types::{Sequence, Term};
+use conclave_consensus::common::types::{Sequence, Term, Timestamp};
 use conclave_consensus::common::wire;
 
 fn adopt(survivors: &[Lone]) -> Adopted {
     let journals = survivors.iter().map(|it| Vec::from_iter(it.journal.clone())).collect();
-    Raft::adopt(&genesis(5, limits()), journals).unwrap()
+    Raft::adopt(&genesis(5, limits()), journals, Timestamp(0)).unwrap()
 }
 
 #[test]

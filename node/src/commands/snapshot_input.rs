@@ -46,7 +46,7 @@ impl<'a> SnapshotFile<'a> {
         genesis: &Genesis,
         sink: &mut dyn FnMut(Part<'_>) -> Result<(), StorageError>,
     ) -> Result<Summary, CommandError> {
-        snapshot_file::read(self.input, genesis, &secret(), sink)
+        snapshot_file::read(self.input, genesis, None, &secret(), sink)
             .map_err(|error| fault(self.path.display(), error))
     }
 
@@ -66,7 +66,7 @@ impl<'a> SnapshotFile<'a> {
         let known = MembersFile::of_home(home, genesis)?.chain(genesis);
         let known =
             known.map_err(|error| CommandError::new(ExitCode::InvalidInput, error.to_string()))?;
-        snapshot_file::restore_against(self.input, genesis, known, &secret(), draft)
+        snapshot_file::restore(self.input, genesis, Some(known), &secret(), draft)
             .map_err(|error| fault(self.path.display(), error))
     }
 
@@ -76,7 +76,7 @@ impl<'a> SnapshotFile<'a> {
         genesis: &Genesis,
         draft: &Arc<impl Storage>,
     ) -> Result<(Summary, LedgerTip), CommandError> {
-        snapshot_file::restore(self.input, genesis, &secret(), draft)
+        snapshot_file::restore(self.input, genesis, None, &secret(), draft)
             .map_err(|error| fault(self.path.display(), error))
     }
 }

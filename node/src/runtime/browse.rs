@@ -76,7 +76,7 @@ impl BrowseThread {
         }
         // A damaged old block harms neither agreement nor execution, so a client that asks for it must not be able to
         // stop the replica.
-        let served = self.server.serve_to(Some(&client), &query, self.shared.rejoining());
+        let served = self.server.serve(Some(&client), &query, self.shared.rejoining());
         let served = served.unwrap_or_else(|error| {
             tracing::error!(%error, "could not read what a client asked for; run `conclave-node ledger verify`");
             self.shared.abuse_budget.spend(&client, Offence::Forged);

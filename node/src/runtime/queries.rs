@@ -54,7 +54,7 @@ impl<Q: ClientQuery> QueryQueue<Q> {
         let (token, waiting) = (frame.token, Waiting { connection, client, frame });
         if self.0.push(Source::Client(client), bytes.len(), waiting).is_err() {
             endpoint.reply(connection, Bytes::from(Q::busy(token)));
-            return Offence::Asked;
+            return Offence::StatusQuery;
         }
         Offence::Read { operations: bytes.len(), result: 0 }
     }

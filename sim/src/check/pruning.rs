@@ -74,7 +74,11 @@ impl<E: Simulated> Node<E> {
         {
             let replay = Replay::new(MemoryStorage::new(), KeyValueStore, genesis);
             let replay = replay.expect("memory can be written");
-            execute_again(disk, &mut verified, replay.with_applications(fabric.applications()))?;
+            execute_again(
+                disk,
+                &mut verified,
+                &mut replay.with_applications(fabric.applications()),
+            )?;
         }
         if let Some((height, reason)) = verified.bad {
             let (what, now) = (format!("r{} at block {height}: {reason}", self.id), fabric.now);

@@ -80,7 +80,7 @@ impl<E: Simulated> World<E> {
         let pack = |node: &Node<E>| Some((ReplicaId(node.id), node.journal.read(0).ok()?));
         let (packed, journals): (Vec<_>, Vec<_>) =
             self.nodes.iter().filter(has_pack).filter_map(pack).unzip();
-        let adopted = Raft::adopt_at(&self.fabric.genesis, journals, self.fabric.wall(0)).ok()?;
+        let adopted = Raft::adopt(&self.fabric.genesis, journals, self.fabric.wall(0)).ok()?;
         let all_vote = victims.iter().all(|id| adopted.voters.contains(&ReplicaId(*id)));
         (all_vote && adopted.has_member(packed[adopted.source])).then_some(adopted)
     }

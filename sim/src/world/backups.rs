@@ -84,12 +84,13 @@ impl<E: Simulated> Node<E> {
         // The draft knows of no write to the journal.
         let draft = Arc::new(LedgerDisk::new(Arc::default()));
         let secret = Digest::from_bytes(fabric.backups.random.bytes());
-        let (summary, tip) = match snapshot_file::restore(&bytes[..], &genesis, &secret, &draft) {
-            Ok(restored) => restored,
-            Err(error) => {
-                return fabric.checks.report("recovery", format!("a snapshot {error}"), now);
-            }
-        };
+        let (summary, tip) =
+            match snapshot_file::restore(&bytes[..], &genesis, None, &secret, &draft) {
+                Ok(restored) => restored,
+                Err(error) => {
+                    return fabric.checks.report("recovery", format!("a snapshot {error}"), now);
+                }
+            };
         let has_journal = journal.is_some();
         let fits =
             |records| restoring::check_start(E::PROTOCOL, &genesis, id, records, tip).is_ok();

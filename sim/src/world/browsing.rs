@@ -298,7 +298,7 @@ impl<E: Simulated> Node<E> {
         let mut server = BrowseServer::open(process.reader.clone()).expect("memory can be read");
         Some(
             server
-                .serve_to(Some(asker), query, process.is_rejoining())
+                .serve(Some(asker), query, process.is_rejoining())
                 .expect("memory can be read")
                 .reply,
         )

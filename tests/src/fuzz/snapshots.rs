@@ -54,7 +54,7 @@ pub(super) fn with_checksums(input: &[u8]) -> Option<Vec<u8>> {
 }
 
 pub(super) fn verdict(input: &[u8], genesis: &Genesis) -> Verdict {
-    match restore(input, genesis, &Digest::ZERO, &Arc::new(MemoryStorage::new())) {
+    match restore(input, genesis, None, &Digest::ZERO, &Arc::new(MemoryStorage::new())) {
         Ok(_) => Verdict::Taken,
         Err(_) => Verdict::Refused,
     }

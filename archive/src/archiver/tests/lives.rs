@@ -264,10 +264,10 @@ fn replay(
     let mut state = Replay::new(MemoryStorage::new(), KeyValueStore, genesis).unwrap();
     if let Some(listed) = start {
         let (restored, members) = (Arc::new(MemoryStorage::new()), archive.members().clone());
-        let (summary, _) = snapshot_file::restore_against(
+        let (summary, _) = snapshot_file::restore(
             archive.snapshot(listed).1,
             genesis,
-            members,
+            Some(members),
             &Digest::ZERO,
             &restored,
         )

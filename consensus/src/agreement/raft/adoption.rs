@@ -56,21 +56,12 @@ impl Adopted {
 impl Raft {
     /// Copies the most up-to-date log (§5.4.1) of these journals.
     ///
-    /// # Errors
-    /// If there is none, or one is damaged.
-    pub fn adopt(
-        genesis: &Genesis,
-        journals: Vec<Vec<(JournalKey, Vec<u8>)>>,
-    ) -> Result<Adopted, RecoverError> {
-        Self::adopt_at(genesis, journals, Timestamp(0))
-    }
-
-    /// As [`Self::adopt`], and skips one more term for each millisecond of the clock. A survivor may never have heard of an earlier
-    /// adoption of its log. The replicas of that one have held fewer elections than milliseconds have passed since.
+    /// It skips one more term for each millisecond of the clock. A survivor may never have heard of an earlier adoption of its
+    /// log. The replicas of that one have held fewer elections than milliseconds have passed since.
     ///
     /// # Errors
-    /// As [`Self::adopt`].
-    pub fn adopt_at(
+    /// If there is no journal, or one is damaged.
+    pub fn adopt(
         genesis: &Genesis,
         journals: Vec<Vec<(JournalKey, Vec<u8>)>>,
         now: Timestamp,

@@ -47,9 +47,9 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         let result = if Call::is_in(operations) && self.rules().has_revisions {
             execute_call(view, &mut context, operations)?
         } else if self.rules().budgets_transactions {
-            self.machine.execute_within(view, request, operations, &mut context.budget)?
+            self.machine.execute(view, request, operations, Some(&mut context.budget))?
         } else {
-            self.machine.execute(view, request, operations)?
+            self.machine.execute(view, request, operations, None)?
         };
         work.end(&context.budget);
         Ok(result)

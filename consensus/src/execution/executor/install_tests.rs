@@ -318,16 +318,18 @@ fn a_wrong_block_below_an_installed_state_counts_as_unproven_until_filling_repla
     let (mine, theirs) = (executor.reader(), open(&Arc::new(from)).reader());
     let is_right = || mine.block(Sequence(6)).unwrap() == theirs.block(Sequence(6)).unwrap();
     let mut server = BrowseServer::open(mine.clone()).unwrap();
-    let headers = server.serve(&Query::Headers { highest: Sequence(5), limit: 9 }, false).unwrap();
+    let headers =
+        server.serve(None, &Query::Headers { highest: Sequence(5), limit: 9 }, false).unwrap();
     assert!(
         matches!(headers.reply, Reply::Headers(it) if it.len() == 5),
         "an anchor may prove them"
     );
     let from = crate::execution::sessions::RequestPosition { height: Sequence(5), index: 0 };
-    let block = server.serve(&Query::Block { from, limit: 1 }, false).unwrap();
+    let block = server.serve(None, &Query::Block { from, limit: 1 }, false).unwrap();
     assert!(matches!(block.reply, Reply::Block { .. }));
     let mut attests = |height| {
-        let reply = server.serve(&Query::Attest(vec![Sequence(height)]), false).unwrap().reply;
+        let reply =
+            server.serve(None, &Query::Attest(vec![Sequence(height)]), false).unwrap().reply;
         reply != Reply::Attest(Vec::new())
     };
     while let Some(height) = mine.missing().unwrap() {

@@ -266,21 +266,13 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
     ///
     /// # Errors
     /// When the storage fails.
-    pub fn lookup(&self, request: &SignedRequest) -> Result<Option<BlockReplies>, StorageError> {
-        Ok(self.lookup_measured(request)?.map(|found| found.replies))
-    }
-
-    /// As [`Self::lookup`], with the number of bytes that were read for it.
-    ///
-    /// # Errors
-    /// When the storage fails.
-    pub fn lookup_measured(&self, request: &SignedRequest) -> Result<Option<Lookup>, StorageError> {
+    pub fn lookup(&self, request: &SignedRequest) -> Result<Option<Lookup>, StorageError> {
         if self.diverged.is_some() {
             return Ok(None);
         }
         // The attestation of a replica that joined or got its key later would not count. The request is ordered again
         // then, and the present members prove that it was executed.
-        match self.reader.lookup_measured(request)? {
+        match self.reader.lookup(request)? {
             Some(found) if self.can_attest(found.replies.header.epoch)? => Ok(Some(found)),
             Some(_) | None => Ok(None),
         }

@@ -60,12 +60,14 @@ fn with_raft_an_answer_carries_no_signature_and_no_merkle_path() {
     let mut executor = opened.unwrap();
     let requests = vec![open_session(ADMIN, 0, None), open_session(READER, 0, None)];
     let executed = run(&mut executor, block(1, 1000, requests));
-    let looked_up = executor.reader().lookup(&open_session(ADMIN, 0, None)).unwrap();
+    let looked_up =
+        executor.reader().lookup(&open_session(ADMIN, 0, None)).unwrap().map(|it| it.replies);
     for frame in executor.replies(&executed, &[0]).into_iter().chain(looked_up) {
         assert_eq!(frame.attestation.as_bytes(), &[0; 64]);
         assert!(frame.results[0].path.siblings.is_empty());
     }
-    let looked_up = executor.reader().lookup(&open_session(READER, 0, None)).unwrap();
+    let looked_up =
+        executor.reader().lookup(&open_session(READER, 0, None)).unwrap().map(|it| it.replies);
     let frames = executor.replies(&executed, &[1]).into_iter().chain(looked_up);
     assert_eq!(Vec::from_iter(frames.map(|it| it.results[0].path.index)), [1, 1]);
 }
@@ -156,11 +158,11 @@ fn a_request_sent_again_is_a_duplicate_that_names_its_answer() {
         let again = run(&mut executor, block(height, 1002, vec![request.clone()]));
         let duplicate = Outcome::Duplicate { height: Sequence(2), index: 1 };
         assert_eq!(outcomes(&again), [duplicate]);
-        let original = executor.lookup(&request).unwrap().unwrap();
+        let original = executor.lookup(&request).unwrap().unwrap().replies;
         assert_eq!([original], executor.replies(&first, &[1])[..]);
     }
     let unknown = admin_put(10, "k");
-    assert_eq!(executor.lookup(&unknown).unwrap(), None);
+    assert!(executor.lookup(&unknown).unwrap().is_none());
 }
 
 #[test]
@@ -179,7 +181,7 @@ fn repeated_lookups_of_requests_of_one_block_read_its_answers_once() {
     let mut measured = 0;
     for _ in 0..5 {
         for (position, request) in gets.iter().enumerate() {
-            let found = executor.lookup_measured(request).unwrap().unwrap();
+            let found = executor.lookup(request).unwrap().unwrap();
             assert_eq!([found.replies], executor.replies(&executed, &[position])[..]);
             measured += found.bytes_read;
         }
@@ -189,18 +191,18 @@ fn repeated_lookups_of_requests_of_one_block_read_its_answers_once() {
     // Beside the answers, each lookup reads the record of where the request executed, and that block's header.
     let copied = storage.copied_bytes.load(Relaxed);
     assert!(copied < answers + 500 * 4000, "{copied} bytes read for answers of {answers}");
-    let other = executor.lookup_measured(&open_session(ADMIN, 0, None)).unwrap().unwrap();
+    let other = executor.lookup(&open_session(ADMIN, 0, None)).unwrap().unwrap();
     assert!(other.bytes_read > 0, "another block is read");
 }
 
 #[test]
 fn an_open_session_sent_again_is_answered_from_the_block_that_opened_it() {
     let (_storage, mut executor) = begun_ledger();
-    let reply = executor.lookup(&open_session(ADMIN, 0, None)).unwrap().unwrap();
+    let reply = executor.lookup(&open_session(ADMIN, 0, None)).unwrap().unwrap().replies;
     assert_eq!(reply.header.height, Sequence(1));
     let again = run(&mut executor, block(2, 1001, vec![open_session(ADMIN, 0, None)]));
     assert_eq!(outcomes(&again), [Outcome::Opened { session: SessionId(1) }]);
-    assert_eq!(executor.lookup(&open_session(ADMIN, 1, None)).unwrap(), None);
+    assert!(executor.lookup(&open_session(ADMIN, 1, None)).unwrap().is_none());
 }
 
 #[test]

@@ -128,18 +128,9 @@ impl StateMachine for KeyValueStore {
         view: &mut dyn StateView,
         context: &Context<'_>,
         operations: &[u8],
+        budget: Option<&mut Budget>,
     ) -> Result<Vec<u8>, StorageError> {
-        encoded(run(view, context, operations, None))
-    }
-
-    fn execute_within(
-        &self,
-        view: &mut dyn StateView,
-        context: &Context<'_>,
-        operations: &[u8],
-        budget: &mut Budget,
-    ) -> Result<Vec<u8>, StorageError> {
-        encoded(run(view, context, operations, Some(budget)))
+        encoded(run(view, context, operations, budget))
     }
 
     fn finish_block(&self, height: Sequence, transactions: &mut [Finished<'_>]) {

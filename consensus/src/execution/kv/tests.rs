@@ -43,7 +43,7 @@ impl<'a, S: Storage> Machine<'a, S> {
             limits: &self.limits,
             answer_bytes_max: self.answer_bytes_max,
         };
-        Answer::decode(&KeyValueStore.execute(&mut self.view, &context, operations).unwrap())
+        Answer::decode(&KeyValueStore.execute(&mut self.view, &context, operations, None).unwrap())
             .unwrap()
     }
 
@@ -294,5 +294,5 @@ fn a_row_that_does_not_decode_is_a_storage_error() {
         answer_bytes_max: 1000,
     };
     let operations = Transaction::get("k").encode();
-    assert!(KeyValueStore.execute(&mut machine.view, &context, &operations).is_err());
+    assert!(KeyValueStore.execute(&mut machine.view, &context, &operations, None).is_err());
 }

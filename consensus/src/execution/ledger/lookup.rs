@@ -68,15 +68,7 @@ impl<S: Storage> LedgerHandle<S> {
     ///
     /// # Errors
     /// When the storage fails.
-    pub fn lookup(&self, request: &SignedRequest) -> Result<Option<BlockReplies>, StorageError> {
-        Ok(self.lookup_measured(request)?.map(|found| found.replies))
-    }
-
-    /// As [`Self::lookup`], with the number of bytes that were read for it.
-    ///
-    /// # Errors
-    /// When the storage fails.
-    pub fn lookup_measured(&self, request: &SignedRequest) -> Result<Option<Lookup>, StorageError> {
+    pub fn lookup(&self, request: &SignedRequest) -> Result<Option<Lookup>, StorageError> {
         let Some(RequestPosition { height, index }) = sessions::recorded(self.storage(), request)?
         else {
             return Ok(None);

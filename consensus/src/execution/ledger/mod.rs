@@ -52,7 +52,7 @@ pub use floor::{floor, lowest};
 pub use lookup::Lookup;
 pub use reader::LedgerHandle;
 pub use supplies::BatchSupplier;
-pub use verify::{Verified, certificate, execute_again, execute_again_on, verify};
+pub use verify::{Verified, certificate, execute_again, verify};
 
 use crate::common::message::{
     BlockHeader, BlockReplies, CheckpointCertificate, EpochEnd, ResultEntry, result_leaf,

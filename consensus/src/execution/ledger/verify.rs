@@ -111,24 +111,11 @@ pub fn verify<S: Storage>(
 
 /// Executes all blocks of a ledger again, after [`verify`] found nothing wrong with it, and compares the results with
 /// those that the ledger holds. A replay that has not begun at a state begins at the ledger's own snapshot if older blocks
-/// are missing.
+/// are missing. Afterwards it says if it ended early because it is [lacking](Replay::lacking) an application.
 ///
 /// # Errors
 /// When one of the storages fails.
 pub fn execute_again<S: Storage, R: Storage, M: StateMachine>(
-    storage: &S,
-    verified: &mut Verified,
-    mut replay: Replay<R, M>,
-) -> Result<(), StorageError> {
-    execute_again_on(storage, verified, &mut replay)
-}
-
-/// As [`execute_again`]. The caller keeps the replay, which says if it ended early because it is
-/// [lacking](Replay::lacking) an application.
-///
-/// # Errors
-/// When one of the storages fails.
-pub fn execute_again_on<S: Storage, R: Storage, M: StateMachine>(
     storage: &S,
     verified: &mut Verified,
     replay: &mut Replay<R, M>,

@@ -4,7 +4,7 @@ use crate::common::membership::Membership;
 use crate::common::types::ReplicaId;
 use crate::common::wire;
 use crate::execution::executor::{Executor, fixture::*};
-use crate::execution::kv::{KeyValueStore, Operation, Transaction};
+use crate::execution::kv::{Budget, KeyValueStore, Operation, Transaction};
 use crate::execution::memory_storage::MemoryStorage;
 use crate::execution::state_machine::{Context, StateView};
 use crate::execution::storage::{Durability, TableReader as _, WriteBatch};
@@ -26,12 +26,13 @@ impl StateMachine for Forger {
         view: &mut dyn StateView,
         context: &Context<'_>,
         operations: &[u8],
+        _: Option<&mut Budget>,
     ) -> Result<Vec<u8>, StorageError> {
         let (key, value) = (b"k3".to_vec(), b"forged".to_vec());
         let then = vec![Operation::Put { key: key.clone(), value }, Operation::Get { key }];
         let forged = Transaction { then, ..Transaction::default() }.encode();
         let operations = if context.height == Sequence(3) { &forged } else { operations };
-        KeyValueStore.execute(view, context, operations)
+        KeyValueStore.execute(view, context, operations, None)
     }
 }
 
@@ -55,8 +56,8 @@ fn forged(blocks: u64) -> (Arc<MemoryStorage>, Vec<Checkpoint>) {
 fn executed_again(storage: &MemoryStorage) -> Verified {
     let mut verified = verify(storage, &genesis(), &check).unwrap();
     assert!(verified.ok(), "{verified:?}");
-    let replay = Replay::new(MemoryStorage::new(), KeyValueStore, &genesis()).unwrap();
-    execute_again(storage, &mut verified, replay).unwrap();
+    let mut replay = Replay::new(MemoryStorage::new(), KeyValueStore, &genesis()).unwrap();
+    execute_again(storage, &mut verified, &mut replay).unwrap();
     verified
 }
 

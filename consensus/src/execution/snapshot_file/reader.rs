@@ -49,6 +49,9 @@ type Sink<'a> = &'a mut dyn FnMut(Part<'_>) -> Result<(), StorageError>;
 ///
 /// `secret` must be random and unknown to the author of the file, who could otherwise forge rows.
 ///
+/// `known` has later members than those of the genesis, if the caller knows any. A snapshot that former members signed
+/// after they had left is then refused.
+///
 /// Memory: one record, and the siblings along one path of the trie.
 ///
 /// # Errors
@@ -56,24 +59,11 @@ type Sink<'a> = &'a mut dyn FnMut(Part<'_>) -> Result<(), StorageError>;
 pub fn read(
     input: impl Read,
     genesis: &Genesis,
+    known: Option<EpochChain>,
     secret: &Digest,
     sink: Sink<'_>,
 ) -> Result<Summary, SnapshotError> {
-    read_against(input, genesis, EpochChain::new(genesis).map_err(invalid)?, secret, sink)
-}
-
-/// As [`read`], for a caller that knows later members than those of the genesis. It refuses a snapshot that former
-/// members signed after they had left.
-///
-/// # Errors
-/// As [`read`].
-pub fn read_against(
-    input: impl Read,
-    genesis: &Genesis,
-    mut known: EpochChain,
-    secret: &Digest,
-    sink: Sink<'_>,
-) -> Result<Summary, SnapshotError> {
+    let mut known = known.map_or_else(|| EpochChain::new(genesis), Ok).map_err(invalid)?;
     let mut records = Records::open(input)?;
     let target: TransferTarget = records.value(RECORD_BYTES_MAX)?;
     let (found, expected) = (target.header.cluster, genesis.cluster());

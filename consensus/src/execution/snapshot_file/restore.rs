@@ -1,7 +1,7 @@
 //! Makes a ledger of a snapshot.
 
 use super::error::{SnapshotError, invalid};
-use super::reader::{Part, Summary, read_against};
+use super::reader::{Part, Summary, read};
 use crate::common::epoch_chain::EpochChain;
 use crate::common::membership::Genesis;
 use crate::common::message::LedgerTip;
@@ -21,7 +21,7 @@ use std::sync::Arc;
 /// The size of one write. It is small in tests, so that a restore takes many. Bytes.
 const WRITE_BYTES: usize = if cfg!(test) { 500 } else { 1 << 20 };
 
-/// Checks a snapshot as [`read`](super::read) does, and turns an empty storage into the ledger that a transfer of its state would
+/// Checks a snapshot as [`read`] does, and turns an empty storage into the ledger that a transfer of its state would
 /// leave. Returns the tip from which an engine then starts.
 ///
 /// Rows are written before they are proven. So the caller must discard the storage unless this succeeds, also after a
@@ -35,23 +35,7 @@ const WRITE_BYTES: usize = if cfg!(test) { 500 } else { 1 << 20 };
 pub fn restore<S: Storage>(
     input: impl Read,
     genesis: &Genesis,
-    secret: &Digest,
-    draft: &Arc<S>,
-) -> Result<(Summary, LedgerTip), SnapshotError> {
-    restore_against(input, genesis, EpochChain::new(genesis).map_err(invalid)?, secret, draft)
-}
-
-/// As [`restore`], with the checks of [`read_against`].
-///
-/// # Errors
-/// As [`restore`].
-///
-/// # Panics
-/// If the storage is not empty.
-pub fn restore_against<S: Storage>(
-    input: impl Read,
-    genesis: &Genesis,
-    known: EpochChain,
+    known: Option<EpochChain>,
     secret: &Digest,
     draft: &Arc<S>,
 ) -> Result<(Summary, LedgerTip), SnapshotError> {
@@ -67,7 +51,7 @@ pub fn restore_against<S: Storage>(
     for (key, _) in Registry::genesis_rows(genesis) {
         batch.delete(Table::Registry, key);
     }
-    let summary = read_against(input, genesis, known, secret, &mut |part| {
+    let summary = read(input, genesis, known, secret, &mut |part| {
         match part {
             Part::EpochEnd(end) => {
                 batch.put(Table::Checkpoints, epoch_end_key(end.header.epoch), wire::encode(end));

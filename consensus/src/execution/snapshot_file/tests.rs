@@ -80,7 +80,7 @@ fn unsigned_genesis() -> Genesis {
 }
 
 fn check(file: &[u8], genesis: &Genesis) -> Result<Summary, SnapshotError> {
-    read(file, genesis, &SECRET, &mut |_| Ok(()))
+    read(file, genesis, None, &SECRET, &mut |_| Ok(()))
 }
 
 /// Why the fixture's snapshot of height 28 is refused after this change to its records.
@@ -126,7 +126,7 @@ fn a_restored_ledger_verifies_and_goes_on_as_the_saved_one_does() {
     {
         let mut saved = Replica::at(&genesis, height);
         let (file, draft) = (saved.save(), Arc::new(MemoryStorage::new()));
-        let (summary, tip) = restore(&file[..], &genesis, &SECRET, &draft).unwrap();
+        let (summary, tip) = restore(&file[..], &genesis, None, &SECRET, &draft).unwrap();
         assert_eq!((tip.height, summary.bytes), (Sequence(height), file.len() as u64));
         assert_eq!(tip.epoch_ends, saved.executor.tip().unwrap().epoch_ends);
         draft.crash(0);
@@ -255,7 +255,7 @@ fn a_restore_succeeds_only_when_a_power_failure_can_take_nothing_of_it() {
         let restored = (0..).find_map(|write| {
             let draft = Arc::new(MemoryStorage::new());
             draft.fail_at(write);
-            match restore(&file[..], &genesis, &SECRET, &draft) {
+            match restore(&file[..], &genesis, None, &SECRET, &draft) {
                 Ok(_) => Some((write, draft)),
                 Err(SnapshotError::Storage(_)) => None,
                 Err(error) => panic!("a failure of write {write} is blamed on the file: {error}"),

@@ -121,8 +121,8 @@ impl Replica {
     fn verify(&self) -> Verified {
         let mut verified = verify(&*self.storage, &genesis(), &|_, _| Ok(())).unwrap();
         if verified.ok() {
-            let replay = Replay::new(MemoryStorage::new(), KeyValueStore, &genesis()).unwrap();
-            execute_again(&*self.storage, &mut verified, replay).unwrap();
+            let mut replay = Replay::new(MemoryStorage::new(), KeyValueStore, &genesis()).unwrap();
+            execute_again(&*self.storage, &mut verified, &mut replay).unwrap();
         }
         verified
     }

@@ -219,10 +219,10 @@ impl Replay {
                 bar.set_length(length);
                 let input = BufReader::with_capacity(BUFFER_BYTES, bar.wrap_read(bytes));
                 let restore = |draft: &_| {
-                    let restored = snapshot_file::restore_against(
+                    let restored = snapshot_file::restore(
                         input,
                         genesis,
-                        archive.members().clone(),
+                        Some(archive.members().clone()),
                         &secret(),
                         draft,
                     );
@@ -329,8 +329,13 @@ fn save(
         file.write_all(&chunk).map_err(|error| unwritable(path, &error))?;
         Ok::<_, CommandError>(chunk)
     });
-    let read =
-        snapshot_file::read(Chunks::new(written), &opened.genesis, &secret(), &mut |_| Ok(()));
+    let read = snapshot_file::read(
+        Chunks::new(written),
+        &opened.genesis,
+        None,
+        &secret(),
+        &mut |_| Ok(()),
+    );
     read.map(drop).map_err(|error| {
         if let SnapshotError::Read(error) = error {
             return error.downcast().unwrap_or_else(CommandError::Output);

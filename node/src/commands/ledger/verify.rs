@@ -10,7 +10,7 @@ use crate::storage::{Kind, Layered, OpenError, RocksStorage};
 use conclave_config::ExitCode;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::ledger::{
-    Verified, awaits_certified_state, execute_again_on, verify,
+    Verified, awaits_certified_state, execute_again, verify,
 };
 use conclave_consensus::execution::own_snapshot::OwnSnapshot;
 use conclave_consensus::execution::storage::{Storage as _, StorageError, Table, TableReader};
@@ -169,7 +169,7 @@ fn check_ledger(
             refuse_gap(height, found)?;
             began = Some((found.first, height));
         }
-        if let Err(error) = execute_again_on(storage, found, &mut replay) {
+        if let Err(error) = execute_again(storage, found, &mut replay) {
             verified = Err(error);
         }
         if let Some(reason) = replay.why_lacking(replay.height().next()) {

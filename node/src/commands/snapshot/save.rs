@@ -59,7 +59,7 @@ pub(super) fn run(
     let show = |bytes| bar.set_message(DecimalBytes(bytes).to_string());
     let mut tee = Tee { from: bytes, to: &mut target, copied: 0, show: &show, write_error: None };
     let (input, mut rows) = (BufReader::with_capacity(BUFFER_BYTES, &mut tee), 0);
-    let read = snapshot_file::read(input, &home.genesis, &secret(), &mut |part| {
+    let read = snapshot_file::read(input, &home.genesis, None, &secret(), &mut |part| {
         if let Part::Rows(count) = part {
             bar.set_length(count);
         } else if let Part::Row(..) = part {

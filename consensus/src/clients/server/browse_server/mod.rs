@@ -78,19 +78,12 @@ impl<S: Storage> BrowseServer<S> {
         self.last = None;
     }
 
-    /// As [`Self::serve_to`], for a key that is not authorized to read the store.
+    /// Replies to a query of this key, or of one that is not authorized to read the store. A replica that `is_rejoining`
+    /// signs nothing.
     ///
     /// # Errors
     /// When a read fails.
-    pub fn serve(&mut self, query: &Query, is_rejoining: bool) -> Result<Served, StorageError> {
-        self.serve_to(None, query, is_rejoining)
-    }
-
-    /// Replies to a query of this key. A replica that `is_rejoining` signs nothing.
-    ///
-    /// # Errors
-    /// When a read fails.
-    pub fn serve_to(
+    pub fn serve(
         &mut self,
         asker: Option<&ClientId>,
         query: &Query,

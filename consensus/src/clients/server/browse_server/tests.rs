@@ -68,7 +68,7 @@ fn unlink(storage: &MemoryStorage, heights: RangeInclusive<u64>) {
 }
 
 fn ask(server: &mut BrowseServer<MemoryStorage>, query: &Query) -> Reply {
-    server.serve(query, false).unwrap().reply
+    server.serve(None, query, false).unwrap().reply
 }
 
 /// All changes of a key that the server finds in pages of `limit`, and why it finds no more.
@@ -155,7 +155,7 @@ fn a_rejoining_or_diverged_replica_attests_nothing() {
     let query = Query::Attest(vec![Sequence(0), Sequence(2)]);
     assert!(matches!(ask(&mut server, &query), Reply::Attest(headers) if headers.len() == 1));
     let recovering = Reply::Unavailable(Unavailable::Recovering);
-    assert_eq!(server.serve(&query, true).unwrap().reply, recovering);
+    assert_eq!(server.serve(None, &query, true).unwrap().reply, recovering);
     let mut write = WriteBatch::default();
     write.put(Table::Meta, META_DIVERGED, []);
     storage.write(write, Durability::Buffered).unwrap();
@@ -171,8 +171,8 @@ fn extreme_queries_get_bounded_replies_and_are_charged_by_their_work() {
     let from = RequestPosition { height: Sequence(3), index: u32::MAX };
     let page = ask(&mut server, &Query::Block { from, limit: u32::MAX });
     assert!(matches!(page, Reply::Block { entries, .. } if entries.is_empty()));
-    let one = server.serve(&Query::Attest(vec![Sequence(1)]), false).unwrap();
-    let many = server.serve(&Query::Attest(vec![Sequence(1); 9999]), false).unwrap();
+    let one = server.serve(None, &Query::Attest(vec![Sequence(1)]), false).unwrap();
+    let many = server.serve(None, &Query::Attest(vec![Sequence(1); 9999]), false).unwrap();
     assert!(matches!(many.reply, Reply::Attest(headers) if headers.len() == 256));
     assert!(many.work_bytes > 100 * one.work_bytes);
 }
