@@ -1,4 +1,5 @@
-//! The executor thread owns the ledger: it executes, attests and answers, in order.
+//! Connects the ledger to the node: executes, attests and answers, in order. The executor's own thread does that, except for
+//! small blocks that are decided while it sleeps (see `cells`).
 
 use super::clocks::ClockRules;
 use super::feeds::FeedQueue;
