@@ -17,6 +17,8 @@ fn the_sum_never_changes() {
     bank.hunt(0..1_000).unwrap();
 }
 
-fn names() {
-    let _ = Workload::trace;
+fn repeat_a_failure(bank: &Workload) {
+    if let Err(found) = bank.hunt(0..1_000) {
+        let _ = bank.trace(found.protocol, found.seed, std::io::stderr());
+    }
 }
