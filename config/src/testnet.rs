@@ -25,7 +25,7 @@ use crate::home::{self, NewReplica};
 use crate::parse::address::{Address, AddressError};
 use crate::parse::document::shown;
 use crate::parse::name;
-use crate::protocol::{Algorithm, Protocol};
+use crate::protocol::Algorithm;
 use conclave_consensus::common::limits;
 use conclave_consensus::common::membership::{
     ClientEntry, Genesis, Limits, Member, Membership, Role,
@@ -35,11 +35,9 @@ use conclave_consensus::common::version::{ClusterVersion, LeftBehind};
 use conclave_crypto::{Digest, SecretKey};
 use std::fs;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 
 /// The first port of a testnet, unless another is chosen.
-#[doc(hidden)]
 pub const BASE_PORT: u16 = 27100;
 
 /// The distance from one replica's ports to those of the next.
@@ -61,13 +59,13 @@ pub struct TestnetOptions {
     /// The organizations, to which replicas and clients are assigned in turn; if empty, one per replica.
     pub organizations: Vec<String>,
     /// How the replicas agree.
-    pub protocol: Protocol,
+    pub protocol: Algorithm,
+    /// The version to which the cluster switches in its first block. At version 1 the replicas have neither consents nor owners.
+    pub version: ClusterVersion,
     /// The port of replica 0. Replica i has this + 10·i, the next one for clients, and the one after for HTTP.
     pub base_port: u16,
-    /// The hosts of the replicas: one for all, or one for each.
-    pub hosts: Vec<IpAddr>,
-    /// The hosts as DNS names or IP addresses. Unless this is empty, `hosts` is ignored.
-    pub host_names: Vec<String>,
+    /// The hosts of the replicas, as DNS names or IP addresses: one for all, or one for each.
+    pub hosts: Vec<String>,
     /// The limits in the genesis.
     pub limits: Limits,
     /// The directory to make: absent or empty.
@@ -83,20 +81,12 @@ impl TestnetOptions {
             replicas: 4,
             clients: 4,
             organizations: Vec::new(),
-            protocol: Protocol::default(),
+            protocol: Algorithm::default(),
+            version: ClusterVersion::NEWEST,
             base_port: BASE_PORT,
-            hosts: vec![IpAddr::V4(Ipv4Addr::LOCALHOST)],
-            host_names: Vec::new(),
+            hosts: vec!["127.0.0.1".to_owned()],
             limits: Limits::default(),
             out: out.into(),
-        }
-    }
-
-    fn all_hosts(&self) -> Vec<String> {
-        if self.host_names.is_empty() {
-            self.hosts.iter().map(ToString::to_string).collect()
-        } else {
-            self.host_names.clone()
         }
     }
 }
@@ -118,47 +108,23 @@ pub struct Testnet {
     pub overweight: Vec<String>,
 }
 
-/// Makes a cluster that switches to the newest version in its first block. `prepare` makes each replica's journal.
+/// Makes a cluster. `prepare` makes each replica's journal.
 ///
 /// # Errors
 /// When an option is invalid, the directory is not empty, something cannot be written, or `prepare` fails. Then nothing
 /// stays behind.
 pub fn testnet<E: From<ConfigError>>(
     options: &TestnetOptions,
-    prepare: impl FnMut(&NewReplica<'_>) -> Result<(), E>,
-) -> Result<Testnet, E> {
-    testnet_at(options, ClusterVersion::NEWEST, prepare)
-}
-
-/// Makes a cluster whose replicas consent to this version. At version 1 they have neither consents nor owners.
-///
-/// # Errors
-/// As [`testnet`].
-pub fn testnet_at<E: From<ConfigError>>(
-    options: &TestnetOptions,
-    version: ClusterVersion,
-    prepare: impl FnMut(&NewReplica<'_>) -> Result<(), E>,
-) -> Result<Testnet, E> {
-    testnet_with(options.protocol.into(), options, version, prepare)
-}
-
-/// As [`testnet_at`], with this algorithm in place of the options' protocol.
-///
-/// # Errors
-/// As [`testnet`].
-pub fn testnet_with<E: From<ConfigError>>(
-    algorithm: Algorithm,
-    options: &TestnetOptions,
-    version: ClusterVersion,
     mut prepare: impl FnMut(&NewReplica<'_>) -> Result<(), E>,
 ) -> Result<Testnet, E> {
-    let organizations = check(algorithm, options)?;
+    let organizations = check(options)?;
     let keys: Vec<SecretKey> =
         (0..options.replicas + options.clients).map(|_| SecretKey::generate()).collect();
     let (replica_keys, client_keys) = keys.split_at(options.replicas);
-    let genesis = genesis(algorithm, options, &organizations, replica_keys, client_keys)?;
+    let genesis = genesis(options, &organizations, replica_keys, client_keys)?;
     let existed = require_vacant(&options.out)?;
-    let made = write(&options.out, &genesis, version, replica_keys, client_keys, &mut prepare);
+    let made =
+        write(&options.out, &genesis, options.version, replica_keys, client_keys, &mut prepare);
     if made.is_err() {
         remove(&options.out, existed);
     }
@@ -174,15 +140,15 @@ pub fn testnet_with<E: From<ConfigError>>(
 }
 
 /// Checks what can be checked before anything is made, and gives the organizations.
-fn check(algorithm: Algorithm, options: &TestnetOptions) -> Result<Vec<String>, ConfigError> {
+fn check(options: &TestnetOptions) -> Result<Vec<String>, ConfigError> {
     let refuse = |message: String| Err(ConfigError::Option(message));
-    if let Err(expected) = algorithm.check_replicas(options.replicas) {
+    if let Err(expected) = options.protocol.check_replicas(options.replicas) {
         return refuse(format!("--replicas is {}; {expected}", options.replicas));
     }
     if options.clients > CLIENTS_MAX {
         return refuse(format!("--clients is {}; expected at most {CLIENTS_MAX}", options.clients));
     }
-    let hosts = options.all_hosts().len();
+    let hosts = options.hosts.len();
     if ![1, options.replicas].contains(&hosts) {
         return refuse(format!(
             "--hosts names {hosts} hosts for {} replicas; expected one for all, or one for each",
@@ -241,19 +207,17 @@ fn organizations(options: &TestnetOptions) -> Result<Vec<String>, ConfigError> {
 }
 
 fn genesis(
-    algorithm: Algorithm,
     options: &TestnetOptions,
     organizations: &[String],
     replica_keys: &[SecretKey],
     client_keys: &[SecretKey],
 ) -> Result<Genesis, ConfigError> {
     let organization = |i: usize| organizations[i % organizations.len()].clone();
-    let hosts = options.all_hosts();
     let mut members = Vec::with_capacity(options.replicas);
     for (i, key) in replica_keys.iter().enumerate() {
         let id = u16::try_from(i).expect("at most REPLICAS_MAX replicas");
         let port = options.base_port + PORTS_APART * id;
-        let host = &hosts[i % hosts.len()];
+        let host = &options.hosts[i % options.hosts.len()];
         members.push(Member {
             id: ReplicaId(id),
             organization: organization(i),
@@ -277,7 +241,7 @@ fn genesis(
     organizations.sort();
     Ok(Genesis {
         name: name::canonical(&options.name),
-        protocol: algorithm.name().to_owned(),
+        protocol: options.protocol.name().to_owned(),
         limits: options.limits.clone(),
         organizations,
         membership: Membership { epoch: Epoch(0), first: 0, members },

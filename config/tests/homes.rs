@@ -4,12 +4,13 @@
 use conclave_config::genesis::text::render;
 use conclave_config::home::client_config::{ClientConfig, ClientHome};
 use conclave_config::home::node_config::{LogFormat, NodeConfig, NodeHome};
-use conclave_config::home::{InitOptions, Owner, init, init_with_new_owner};
+use conclave_config::home::{FirstOwner, InitOptions, Owner, init};
 use conclave_config::{Addresses, ConfigError, ExitCode};
 use conclave_consensus::common::membership::{
     ClientEntry, Genesis, Limits, Member, Membership, Role,
 };
 use conclave_consensus::common::types::{Epoch, ReplicaId};
+use conclave_consensus::common::version::ClusterVersion;
 use conclave_crypto::SecretKey;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -74,6 +75,10 @@ fn a_short_node_file_has_defaults() {
         write_buffer_mb: 96,
         keep: None,
         snapshot_after_mb: 256,
+        trie_cache_mb: 384,
+        independent: false,
+        archive: None,
+        archive_interval: std::time::Duration::from_mins(10),
     };
     assert_eq!(config, expected);
 }
@@ -284,6 +289,8 @@ fn a_home_is_made_on_a_new_file_system_and_keeps_the_link_to_its_key() {
         key: path("secrets/key"),
         home: path("home"),
         http_address: None,
+        version: ClusterVersion::NEWEST,
+        owner: FirstOwner::Kept,
     };
     let owner = init(&options, |_| Ok::<(), ConfigError>(())).unwrap();
     assert_eq!(owner, Owner::Client { organization: "acme".to_owned() });
@@ -300,8 +307,10 @@ fn init_node(directory: &Path, journal: Option<&str>) -> Result<Owner, ConfigErr
         key: directory.join("key"),
         home: directory.join("home"),
         http_address: None,
+        version: ClusterVersion::NEWEST,
+        owner: FirstOwner::Made,
     };
-    init_with_new_owner(&options, &Default::default(), |new| {
+    init(&options, |new| {
         assert_eq!(std::fs::read_dir(new.data).unwrap().count(), 0, "a new journal begins empty");
         std::fs::write(new.data.join("journal"), journal.unwrap_or("half")).unwrap();
         assert!(journal.is_some(), "the crash of this test");

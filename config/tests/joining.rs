@@ -9,8 +9,8 @@ use conclave_config::home::members_file::MembersFile;
 use conclave_config::home::node_config::NodeHome;
 use conclave_config::home::owner_file::OwnerFile;
 use conclave_config::home::replica_keys;
-use conclave_config::home::{self, InitOptions, JoinOptions, NewReplica};
-use conclave_config::testnet::{Testnet, TestnetOptions, testnet, testnet_at};
+use conclave_config::home::{self, FirstOwner, InitOptions, JoinOptions, NewReplica};
+use conclave_config::testnet::{Testnet, TestnetOptions, testnet};
 use conclave_config::{ConfigError, ExitCode, Protocol, genesis};
 use conclave_consensus::common::epoch_chain::EpochLink;
 use conclave_consensus::common::join::{Join, Seat};
@@ -47,7 +47,7 @@ fn join_options(net: &Testnet, id: u16) -> JoinOptions {
         seat: seat(id, 5000),
         home: net.genesis_path.with_file_name("joiner"),
         http_address: None,
-        owner: None,
+        owner: Some(FirstOwner::Kept),
     }
 }
 
@@ -116,8 +116,11 @@ fn a_testnet_has_consents_and_owners_unless_it_stays_at_version_1() {
     assert_eq!(named.key, ClientHome::load(node.join("owner")).unwrap().key.public());
     assert_eq!(named.organization, "globex");
 
-    let options = TestnetOptions::new(directory.path().join("old"));
-    let node = &testnet_at(&options, ClusterVersion::FIRST, no_journal).unwrap().nodes[1];
+    let options = TestnetOptions {
+        version: ClusterVersion::FIRST,
+        ..TestnetOptions::new(directory.path().join("old"))
+    };
+    let node = &testnet(&options, no_journal).unwrap().nodes[1];
     assert_eq!(ConsentFile::of_home(node).unwrap(), None);
     assert_eq!(OwnerFile::of_home(node).unwrap(), None);
 }
@@ -135,7 +138,14 @@ fn a_home_that_is_made_again_keeps_its_consent_and_its_owner_even_if_that_fails(
     fs::remove_dir(home.join("data")).unwrap();
     fs::remove_file(home.join("node.toml")).unwrap();
     let (genesis, key) = (net.genesis_path, home.join("key"));
-    let options = InitOptions { genesis, key, home: home.clone(), http_address: None };
+    let options = InitOptions {
+        genesis,
+        key,
+        home: home.clone(),
+        http_address: None,
+        version: ClusterVersion::NEWEST,
+        owner: FirstOwner::Kept,
+    };
     home::init(&options, |_| Err(ConfigError::Option("the disk is full".to_owned()))).unwrap_err();
     home::init(&options, no_journal).unwrap();
     assert_eq!(read(), before);
@@ -179,8 +189,9 @@ fn a_joiner_loads_with_a_new_key_and_its_owners_home_can_be_moved() {
     let options = join_options(&net, 4);
     let full = |_: &NewReplica<'_>| Err(ConfigError::Option("the disk is full".to_owned()));
     assert_refused(&home::join(&options, no_journal).unwrap_err(), "--make-owner");
-    home::join_with_new_owner(&options, full).unwrap_err();
-    let join = home::join_with_new_owner(&options, no_journal).unwrap();
+    let options = JoinOptions { owner: Some(FirstOwner::Made), ..options };
+    home::join(&options, full).unwrap_err();
+    let join = home::join(&options, no_journal).unwrap();
     assert_eq!(Some(NodeHome::load(&options.home).unwrap().member), join.value.member());
     assert_refused(&home::join(&options, no_journal).unwrap_err(), "is already there");
 
@@ -293,10 +304,11 @@ fn founders_assemble_the_same_genesis_from_their_files_in_any_order() {
         let (name, files) = ("trade".to_owned(), files.to_vec());
         assemble(&AssembleOptions {
             name,
-            protocol: Protocol::Pbft,
+            protocol: Protocol::Pbft.into(),
             limits: Limits::default(),
             files,
         })
+        .map(|founding| founding.genesis)
     };
     let first = of(&files).unwrap();
     files.reverse();
@@ -309,10 +321,17 @@ fn founders_assemble_the_same_genesis_from_their_files_in_any_order() {
     fs::write(path("genesis.toml"), render(&first)).unwrap();
     assert_eq!(genesis::load(path("genesis.toml")).unwrap(), first);
     let (genesis, key, home) = (path("genesis.toml"), path("b.key"), path("home"));
-    let options = InitOptions { genesis, key, home, http_address: None };
+    let options = InitOptions {
+        genesis,
+        key,
+        home,
+        http_address: None,
+        version: ClusterVersion::NEWEST,
+        owner: FirstOwner::Kept,
+    };
     assert_refused(&home::init(&options, no_journal).unwrap_err(), "--make-owner");
     assert!(!path("home/owner").exists() && !path("home/consent.toml").exists());
-    home::init_with_new_owner(&options, &Default::default(), no_journal).unwrap();
+    home::init(&InitOptions { owner: FirstOwner::Made, ..options }, no_journal).unwrap();
     assert_eq!(NodeHome::load(path("home")).unwrap().member.id, ReplicaId(1));
 
     assert_refused(&of(&files[..3]).unwrap_err(), "name 3 replicas");

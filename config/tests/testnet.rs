@@ -4,10 +4,11 @@
 
 use conclave_config::home::client_config::ClientHome;
 use conclave_config::home::node_config::NodeHome;
-use conclave_config::home::{InitOptions, NewReplica, Owner, init_with_new_owner};
+use conclave_config::home::{FirstOwner, InitOptions, NewReplica, Owner, init};
 use conclave_config::testnet::{Testnet, TestnetOptions, testnet};
 use conclave_config::{ConfigError, ExitCode, Protocol, genesis};
 use conclave_consensus::common::membership::Role;
+use conclave_consensus::common::version::ClusterVersion;
 use conclave_crypto::SecretKey;
 use std::fs;
 use std::path::Path;
@@ -72,7 +73,7 @@ fn each_replica_may_have_its_own_host_and_organizations_get_replicas_in_turn() {
     let directory = tempfile::tempdir().unwrap();
     let mut options = options(directory.path());
     options.replicas = 7;
-    options.hosts = (1..=7).map(|i| format!("192.0.2.{i}").parse().unwrap()).collect();
+    options.hosts = (1..=7).map(|i| format!("192.0.2.{i}")).collect();
     options.organizations = ["zeta", "acme", "globex"].map(str::to_owned).to_vec();
     options.base_port = 500;
     let net = testnet(&options, no_journal).unwrap();
@@ -95,7 +96,7 @@ fn hosts_may_be_dns_names_and_addresses_of_both_families() {
     let directory = tempfile::tempdir().unwrap();
     let mut options = options(directory.path());
     let hosts = ["Node0.example.org", "2001:db8::7", "192.0.2.7", "localhost"];
-    options.host_names = hosts.map(str::to_owned).to_vec();
+    options.hosts = hosts.map(str::to_owned).to_vec();
     let net = testnet(&options, no_journal).unwrap();
     let addresses: Vec<_> = net.genesis.membership.members.iter().map(|m| &m.address).collect();
     let expected =
@@ -126,7 +127,7 @@ fn two_clusters_of_the_same_options_are_different_clusters() {
 }
 
 fn raft_of<const N: usize>(options: &mut TestnetOptions) {
-    options.protocol = Protocol::Raft;
+    options.protocol = Protocol::Raft.into();
     options.replicas = N;
 }
 
@@ -153,13 +154,13 @@ fn invalid_testnet_options_are_refused_before_any_file_is_made() {
         (raft_of::<10>, "--replicas is 10; expected 1 to 9"),
         (|o| o.base_port = 0, "--base-port is 0; expected 1 to 65503"),
         (|o| o.base_port = 65504, "--base-port is 65504; expected 1 to 65503"),
-        (|o| o.hosts.push("127.0.0.2".parse().unwrap()), "--hosts names 2 hosts for 4 replicas"),
-        (|o| o.hosts = vec!["0.0.0.0".parse().unwrap()], "--hosts has 0.0.0.0: nobody can connect"),
+        (|o| o.hosts.push("127.0.0.2".into()), "--hosts names 2 hosts for 4 replicas"),
+        (|o| o.hosts = vec!["0.0.0.0".into()], "--hosts has 0.0.0.0: nobody can connect"),
         (
-            |o| o.host_names = vec!["a:5".into()],
+            |o| o.hosts = vec!["a:5".into()],
             "--hosts has \"a:5\"; expected IP addresses or DNS names",
         ),
-        (|o| o.host_names = vec!["127.0.0.300".into()], "--hosts has \"127.0.0.300\"; expected"),
+        (|o| o.hosts = vec!["127.0.0.300".into()], "--hosts has \"127.0.0.300\"; expected"),
         (|o| o.organizations = vec!["a".into(), "a".into()], "--organizations names \"a\" twice"),
         (
             |o| o.organizations = vec![String::new()],
@@ -222,6 +223,8 @@ fn rejoin(directory: &Path, whose: &str) -> InitOptions {
         key: directory.join("net").join(whose).join("key"),
         home: directory.join("own"),
         http_address: None,
+        version: ClusterVersion::NEWEST,
+        owner: FirstOwner::Made,
     }
 }
 
@@ -229,13 +232,13 @@ fn rejoin(directory: &Path, whose: &str) -> InitOptions {
 fn a_replica_joins_with_a_key_of_its_own() {
     let directory = tempfile::tempdir().unwrap();
     let options = rejoin(directory.path(), "node1");
-    let owner = init_with_new_owner(&options, &Default::default(), no_journal).unwrap();
+    let owner = init(&options, no_journal).unwrap();
     let home = NodeHome::load(&options.home).unwrap();
     assert_eq!(owner, Owner::Replica(home.member.clone()));
     assert_eq!(home.member.id.0, 1);
     assert!(home.config.data.is_dir());
     assert_eq!(home.config.http_address, Some("127.0.0.1:27112".parse().unwrap()));
-    let error = init_with_new_owner(&options, &Default::default(), no_journal).unwrap_err();
+    let error = init(&options, no_journal).unwrap_err();
     assert!(error.to_string().contains("a home is never overwritten"), "{error}");
     assert_eq!(error.exit_code(), ExitCode::InvalidInput);
 }
@@ -245,7 +248,7 @@ fn a_client_joins_with_a_key_of_its_own() {
     let directory = tempfile::tempdir().unwrap();
     let options = rejoin(directory.path(), "client1");
     assert_eq!(
-        init_with_new_owner(&options, &Default::default(), no_journal).unwrap(),
+        init(&options, no_journal).unwrap(),
         Owner::Client { organization: "globex".to_owned() }
     );
     assert_eq!(ClientHome::load(&options.home).unwrap().entry.unwrap().organization, "globex");
@@ -258,7 +261,7 @@ fn a_home_can_be_made_in_a_directory_that_holds_its_key() {
     fs::create_dir(&options.home).unwrap();
     fs::rename(&options.key, options.home.join("key")).unwrap();
     options.key = options.home.join("key");
-    init_with_new_owner(&options, &Default::default(), no_journal).unwrap();
+    init(&options, no_journal).unwrap();
     // The key lies inside, so the home may move.
     let moved = directory.path().join("moved");
     fs::rename(&options.home, &moved).unwrap();
@@ -272,7 +275,7 @@ fn a_key_that_the_genesis_does_not_know_is_refused_with_what_to_do() {
     options.key = directory.path().join("stranger");
     let key = SecretKey::generate();
     key.write_pem(&options.key).unwrap();
-    let error = init_with_new_owner(&options, &Default::default(), no_journal).unwrap_err();
+    let error = init(&options, no_journal).unwrap_err();
     assert!(
         error
             .to_string()
@@ -287,9 +290,9 @@ fn a_key_that_the_genesis_does_not_know_is_refused_with_what_to_do() {
 fn a_second_init_of_a_home_is_refused_while_the_first_runs() {
     let directory = tempfile::tempdir().unwrap();
     let options = rejoin(directory.path(), "node1");
-    init_with_new_owner(&options, &Default::default(), |replica| {
+    init(&options, |replica| {
         fs::write(replica.data.join("journal"), "").unwrap();
-        let second = init_with_new_owner(&options, &Default::default(), no_journal).unwrap_err();
+        let second = init(&options, no_journal).unwrap_err();
         assert!(second.to_string().contains("is being made by another `init`"), "{second}");
         assert!(replica.data.join("journal").exists());
         Ok::<(), ConfigError>(())
@@ -301,10 +304,10 @@ fn a_second_init_of_a_home_is_refused_while_the_first_runs() {
 fn a_home_whose_journal_failed_can_be_made_again() {
     let directory = tempfile::tempdir().unwrap();
     let options = rejoin(directory.path(), "node1");
-    let error = init_with_new_owner(&options, &Default::default(), |replica| {
+    let error = init(&options, |replica| {
         fs::write(replica.data.join("half"), "").unwrap();
         Err(ConfigError::Option("the disk is full".to_owned()))
     });
     assert_eq!(error.unwrap_err().to_string(), "the disk is full");
-    init_with_new_owner(&options, &Default::default(), no_journal).unwrap();
+    init(&options, no_journal).unwrap();
 }

@@ -6,7 +6,6 @@ use futures_util::future::{BoxFuture, FutureExt as _, select_all};
 use http::header::CONNECTION;
 use http::{HeaderValue, Request};
 use std::convert::Infallible;
-use std::future::pending;
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -107,24 +106,9 @@ impl Server {
         self.url.clone()
     }
 
-    /// Serves for ever, each connection on a task of its own.
-    pub async fn serve(self, cluster: Box<dyn Cluster>, identity: Identity) -> Infallible {
-        self.serve_with(cluster, identity, Options::default()).await
-    }
-
-    /// As [`Self::serve`], with options.
-    pub async fn serve_with(
-        self,
-        cluster: Box<dyn Cluster>,
-        identity: Identity,
-        options: Options,
-    ) -> Infallible {
-        self.serve_until(cluster, identity, options, pending(), Duration::ZERO).await
-    }
-
-    /// As [`Self::serve_with`], until `stop` ends, and returns its output. Then it accepts nothing new, ends the streams and the
-    /// waits for locks, and finishes the other requests that are in flight, for no longer than `patience`.
-    pub async fn serve_until<T>(
+    /// Serves each connection on a task of its own, until `stop` ends, and returns its output. Then it accepts nothing new, ends the
+    /// streams and the waits for locks, and finishes the other requests that are in flight, for no longer than `patience`.
+    pub async fn serve<T>(
         self,
         cluster: Box<dyn Cluster>,
         identity: Identity,

@@ -235,17 +235,17 @@ fn start(args: StartArgs) -> Result<(), CommandError> {
         Protocol::Pbft => {
             let lost_journal = LostJournal::Rejoin(Pbft::rejoin_marker);
             let start = EngineStart { lost_journal, hands_over: true, recover: recover_pbft };
-            server::run_following(args.home, home, version, &shutdown, start)
+            server::run(args.home, home, version, &shutdown, start)
         }
         Protocol::Tendermint => {
             let lost_journal = LostJournal::Rejoin(Tendermint::rejoin_marker);
             let start = EngineStart { lost_journal, hands_over: true, recover: recover_tendermint };
-            server::run_following(args.home, home, version, &shutdown, start)
+            server::run(args.home, home, version, &shutdown, start)
         }
         Protocol::Raft => {
             let lost_journal = LostJournal::Refuse;
             let start = EngineStart { lost_journal, hands_over: true, recover: recover_raft };
-            server::run_following(args.home, home, version, &shutdown, start)
+            server::run(args.home, home, version, &shutdown, start)
         }
     };
     ended.map_err(|error: NodeError| CommandError::new(error.exit_code(), error.to_string()))

@@ -414,7 +414,8 @@ fn start_with(
         hands_over: false,
         recover,
     };
-    server::run(home, &Shutdown::default(), start).unwrap_err()
+    let directory = home.config.data.parent().unwrap().to_owned();
+    server::run(directory, home, None, &Shutdown::default(), start).unwrap_err()
 }
 
 #[test]

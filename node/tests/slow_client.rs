@@ -122,7 +122,8 @@ fn a_client_gets_all_answers_although_its_line_is_slower_than_the_replica() {
     let shutdown = Shutdown::default();
     let replica = {
         let (home, shutdown) = (load(), shutdown.clone());
-        std::thread::spawn(move || server::run(home, &shutdown, start))
+        let directory = home.config.data.parent().unwrap().to_owned();
+        std::thread::spawn(move || server::run(directory, home, None, &shutdown, start))
     };
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let answered = async {

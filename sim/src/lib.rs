@@ -56,9 +56,3 @@ pub mod twins;
 pub mod world;
 
 pub use conclave_linearizability::history;
-
-// These flat names were released, and stay for programs outside the workspace.
-pub use engine::signatures;
-pub use fabric::{chronicle, losses, old_frames, trace};
-pub use hunt::{crash_points, mutants};
-pub use node::{disk, home};

@@ -109,7 +109,7 @@ impl Sequencer {
         let host = network.host(0);
         let directory = tempfile::tempdir().unwrap();
         let options = TestnetOptions {
-            hosts: vec![host.into()],
+            hosts: vec![host.to_string()],
             ..TestnetOptions::new(directory.path().join("testnet"))
         };
         let testnet = testnet::<ConfigError>(&options, |_| Ok(())).unwrap();

@@ -9,7 +9,7 @@ use crate::files::write_file;
 use crate::genesis::{founders::Founders, text::render};
 use crate::parse::document::shown;
 use crate::parse::name;
-use crate::protocol::{Algorithm, Protocol};
+use crate::protocol::Algorithm;
 use conclave_consensus::common::limits;
 use conclave_consensus::common::membership::{Genesis, Limits, Membership};
 use conclave_consensus::common::types::{Epoch, ReplicaId};
@@ -25,7 +25,7 @@ pub struct AssembleOptions {
     /// The cluster's name.
     pub name: String,
     /// How the replicas agree.
-    pub protocol: Protocol,
+    pub protocol: Algorithm,
     /// The limits.
     pub limits: Limits,
     /// The join file of each replica.
@@ -41,31 +41,12 @@ pub struct Founding {
     pub keys: BTreeMap<String, FirstKeys>,
 }
 
-/// Assembles a genesis. The replicas are numbered from 0, in the order of the ids in their files, then of
+/// Assembles a genesis, and returns it with the owners, which it does not hold. The replicas are numbered from 0, in the order of the ids in their files, then of
 /// their organizations and keys; so the founders need not agree on ids.
 ///
 /// # Errors
 /// When a file was altered or is not a replica's, two do not fit together, or an option is invalid.
-pub fn assemble(options: &AssembleOptions) -> Result<Genesis, ConfigError> {
-    found(options).map(|founding| founding.genesis)
-}
-
-/// As [`assemble`], with the owners, which a genesis does not hold.
-///
-/// # Errors
-/// As [`assemble`].
-pub fn found(options: &AssembleOptions) -> Result<Founding, ConfigError> {
-    found_with(options.protocol.into(), options)
-}
-
-/// As [`found`], with this algorithm in place of the options' protocol.
-///
-/// # Errors
-/// As [`assemble`].
-pub fn found_with(
-    algorithm: Algorithm,
-    options: &AssembleOptions,
-) -> Result<Founding, ConfigError> {
+pub fn assemble(options: &AssembleOptions) -> Result<Founding, ConfigError> {
     let name = name::checked(&options.name).map_err(|expected| {
         ConfigError::Option(format!("--name is {}; expected {expected}", shown(&options.name)))
     })?;
@@ -75,7 +56,7 @@ pub fn found_with(
     let mut clients = Vec::from_iter(keys.values().map(FirstKeys::client_entry));
     clients.sort_by_key(|client| client.key);
     let count = members.len();
-    algorithm.check_replicas(count).map_err(|expected| {
+    options.protocol.check_replicas(count).map_err(|expected| {
         ConfigError::Option(format!("the join files name {count} replicas; {expected}"))
     })?;
     limits::check(&options.limits, count).map_err(|(_, message)| ConfigError::Option(message))?;
@@ -86,7 +67,7 @@ pub fn found_with(
     let organizations: BTreeSet<_> = members.iter().map(|it| it.organization.clone()).collect();
     let genesis = Genesis {
         name,
-        protocol: algorithm.name().to_owned(),
+        protocol: options.protocol.name().to_owned(),
         limits: options.limits.clone(),
         organizations: organizations.into_iter().collect(),
         membership: Membership { epoch: Epoch(0), first: 0, members },

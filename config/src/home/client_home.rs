@@ -40,56 +40,26 @@ pub struct ClientOptions<'a> {
     pub members: &'a MembersFile,
     /// The client's organization.
     pub organization: &'a str,
+    /// Where the key comes from. A file is copied unless it is `HOME/key`.
+    pub key: KeySource<'a>,
+    /// Whether the key can only become an owner.
+    pub only_owner: bool,
 }
 
-/// Makes a key and its home, and returns the key's statement.
+/// Makes a home with its key, and returns the key's statement.
 ///
 /// # Errors
-/// When the organization's name is not valid, the directory is not empty, or something cannot be written.
+/// When the organization's name is not valid, the directory is not empty, something cannot be written, or the given key cannot be
+/// read or is a replica's. A wrong passphrase or a failing agent leaves nothing behind.
 pub fn create(home: &Path, options: &ClientOptions<'_>) -> Result<Signed<Join>, ConfigError> {
-    create_from(home, options, KeySource::New, false)
-}
-
-/// As [`create`], for a key that can only become an owner.
-///
-/// # Errors
-/// As [`create`].
-pub fn create_owner(home: &Path, options: &ClientOptions<'_>) -> Result<Signed<Join>, ConfigError> {
-    create_from(home, options, KeySource::New, true)
-}
-
-/// Makes the home of a key that exists, such as a backup, and returns the key's statement. The file is copied unless it is
-/// `HOME/key`. With `only_owner` the statement is as that of [`create_owner`].
-///
-/// # Errors
-/// As [`create`], and when the key cannot be read or is a replica's.
-pub fn create_with_key(
-    home: &Path,
-    options: &ClientOptions<'_>,
-    file: &Path,
-    only_owner: bool,
-) -> Result<Signed<Join>, ConfigError> {
-    create_from(home, options, KeySource::File(file), only_owner)
-}
-
-/// As [`create_with_key`], for a key from any source.
-///
-/// # Errors
-/// As [`create_with_key`]. A wrong passphrase or a failing agent leaves nothing behind.
-pub fn create_from(
-    home: &Path,
-    options: &ClientOptions<'_>,
-    source: KeySource<'_>,
-    only_owner: bool,
-) -> Result<Signed<Join>, ConfigError> {
-    let ClientOptions { genesis, members, organization } = *options;
-    let given = match source {
+    let ClientOptions { genesis, members, organization, key, only_owner } = *options;
+    let given = match key {
         KeySource::File(file) => Some(given_key(options, file)?),
         KeySource::New | KeySource::NewWithPassphrase => None,
     };
     let organization = join_file::organization_name(organization)?;
     require_vacant(home, given)?;
-    let new = UnwrittenKey::new(home, source)?;
+    let new = UnwrittenKey::new(home, key)?;
     let join = if only_owner {
         Join::try_sign_for_owner(&new.key, &organization)?
     } else {

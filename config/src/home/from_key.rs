@@ -7,7 +7,7 @@ pub mod source;
 use super::consent_file::ConsentFile;
 use super::members_file::MembersFile;
 use super::owner_file::OwnerFile;
-use super::{GovernanceOptions, InitOptions, default_http, node_config, node_text, reference};
+use super::{FirstOwner, InitOptions, default_http, node_config, node_text, reference};
 use crate::error::ConfigError;
 use crate::files::{HomePaths, create_directory, replace_file};
 use crate::genesis;
@@ -22,12 +22,8 @@ use std::path::Path;
 ///
 /// # Errors
 /// When the key is not a replica's present one, the home is whole, or the replica cannot return without its journal.
-pub fn restore(
-    options: &InitOptions,
-    members: Option<&Path>,
-    governance: &GovernanceOptions,
-) -> Result<Member, ConfigError> {
-    restore_if(options, members, governance, require_restorable)
+pub fn restore(options: &InitOptions, members: Option<&Path>) -> Result<Member, ConfigError> {
+    restore_if(options, members, require_restorable)
 }
 
 /// As [`restore`], for a replica that cannot rejoin and is about to adopt a survivor's journal. It does not start before that.
@@ -37,9 +33,8 @@ pub fn restore(
 pub fn restore_for_adoption(
     options: &InitOptions,
     members: Option<&Path>,
-    governance: &GovernanceOptions,
 ) -> Result<Member, ConfigError> {
-    restore_if(options, members, governance, |_, _, protocol| {
+    restore_if(options, members, |_, _, protocol| {
         if protocol.engine().rejoins() {
             return Err(ConfigError::Option(format!(
                 "with protocol {protocol} a replica rejoins and adopts no journal; leave out --for-adoption"
@@ -52,7 +47,6 @@ pub fn restore_for_adoption(
 fn restore_if(
     options: &InitOptions,
     members: Option<&Path>,
-    governance: &GovernanceOptions,
     check: fn(&Path, &Member, Algorithm) -> Result<(), ConfigError>,
 ) -> Result<Member, ConfigError> {
     let (home, genesis) = (&options.home, genesis::load(&options.genesis)?);
@@ -73,16 +67,16 @@ fn restore_if(
         key: reference(&options.key, home)?,
     };
     create_directory(home)?;
-    if let Some(owner) = &governance.owner {
-        OwnerFile::first(home, &member, owner.clone())?;
+    if let FirstOwner::Given(owner) = &options.owner {
+        OwnerFile::first(home, &member, (**owner).clone())?;
     }
     members.store(home, &genesis)?;
     if !genesis.membership.members.contains(&member) {
         super::replica_keys::save_entry(home, &key, &member)?;
     }
-    if governance.version > ClusterVersion::FIRST {
+    if options.version > ClusterVersion::FIRST {
         let leaves_behind = LeftBehind::Named(Vec::new());
-        ConsentFile { version: governance.version, leaves_behind }.give(home)?;
+        ConsentFile { version: options.version, leaves_behind }.give(home)?;
     }
     let http = options.http_address.or_else(|| default_http(&member));
     // A `node.toml.partial` would tell `init` that the journal beside it never ran, so this takes another name.

@@ -1,6 +1,6 @@
 //! Changes the setting `independent` in `node.toml`.
 
-use super::node_config::{FILE_NAME, NodeSettings};
+use super::node_config::{FILE_NAME, NodeConfig};
 use crate::error::ConfigError;
 use crate::parse::document;
 use std::path::Path;
@@ -12,7 +12,7 @@ use std::path::Path;
 pub fn switch_on(home: &Path) -> Result<bool, ConfigError> {
     let path = home.join(FILE_NAME);
     let text = document::read(&path)?;
-    if NodeSettings::parse(&path, &text)?.independent {
+    if NodeConfig::parse(&path, &text)?.independent {
         return Ok(false);
     }
     let is_setting =
@@ -20,7 +20,7 @@ pub fn switch_on(home: &Path) -> Result<bool, ConfigError> {
     let others = text.split_inclusive('\n').filter(|it| !is_setting(it));
     // In TOML, a setting at the end of the file would belong to the last table.
     let text = format!("independent = true\n{}", String::from_iter(others));
-    NodeSettings::parse(&path, &text)?;
+    NodeConfig::parse(&path, &text)?;
     // The file is written in place, so that it keeps its owner and its permissions.
     std::fs::write(&path, text).map(|()| true).map_err(|source| ConfigError::Write { path, source })
 }

@@ -111,21 +111,22 @@ pub struct InitOptions {
     pub home: PathBuf,
     /// Where to serve HTTP; by default on loopback, the port being the client port plus one.
     pub http_address: Option<SocketAddr>,
-}
-
-/// The consent and the owner with which a new replica's home begins.
-#[derive(Clone, Debug)]
-pub struct GovernanceOptions {
-    /// The version to which the replica consents. At version 1 the home has neither a consent nor an owner.
+    /// The version to which a replica consents. At version 1 its home has neither a consent nor an owner.
     pub version: ClusterVersion,
-    /// The statement of its owner; needed unless the home names one already, or [`init_with_new_owner`] makes one.
-    pub owner: Option<Signed<Join>>,
+    /// A replica's owner.
+    pub owner: FirstOwner,
 }
 
-impl Default for GovernanceOptions {
-    fn default() -> Self {
-        Self { version: ClusterVersion::NEWEST, owner: None }
-    }
+/// Where the owner of a new replica's home comes from.
+#[derive(Clone, Debug)]
+pub enum FirstOwner {
+    /// The key with this statement.
+    Given(Box<Signed<Join>>),
+    /// The one that the home names already.
+    Kept,
+    /// The one that the home names, or else a new key in `HOME/owner`. Whoever can read the server casts its votes until that
+    /// directory is moved.
+    Made,
 }
 
 /// The options of [`join`].
@@ -143,8 +144,8 @@ pub struct JoinOptions {
     pub home: PathBuf,
     /// Where to serve HTTP; by default on loopback, the port being the client port plus one.
     pub http_address: Option<SocketAddr>,
-    /// The statement of its owner, which [`join`] needs.
-    pub owner: Option<Signed<Join>>,
+    /// Its owner; `None` if the vote on its complete join file names that.
+    pub owner: Option<FirstOwner>,
 }
 
 /// The owner of a home that was made.
@@ -160,46 +161,11 @@ pub enum Owner {
 }
 
 /// Makes the home of the replica or client that has this key in the genesis. `prepare` makes a new replica's journal.
-/// A replica consents to the newest version, and keeps the owner that its home names. [`init_with`] names a first one.
 ///
 /// # Errors
 /// When the key is not in the genesis, the home is taken, a replica has no owner, or `prepare` fails. Then the home can be made again.
 pub fn init<E: From<ConfigError>>(
     options: &InitOptions,
-    prepare: impl FnOnce(&NewReplica<'_>) -> Result<(), E>,
-) -> Result<Owner, E> {
-    init_with(options, &GovernanceOptions::default(), prepare)
-}
-
-/// As [`init`], with another consent or owner.
-///
-/// # Errors
-/// As [`init`].
-pub fn init_with<E: From<ConfigError>>(
-    options: &InitOptions,
-    governance: &GovernanceOptions,
-    prepare: impl FnOnce(&NewReplica<'_>) -> Result<(), E>,
-) -> Result<Owner, E> {
-    init_home(options, governance, false, prepare)
-}
-
-/// As [`init_with`], but a replica without an owner gets one in `HOME/owner`. Whoever can read the server casts its votes until
-/// that directory is moved.
-///
-/// # Errors
-/// As [`init`].
-pub fn init_with_new_owner<E: From<ConfigError>>(
-    options: &InitOptions,
-    governance: &GovernanceOptions,
-    prepare: impl FnOnce(&NewReplica<'_>) -> Result<(), E>,
-) -> Result<Owner, E> {
-    init_home(options, governance, true, prepare)
-}
-
-fn init_home<E: From<ConfigError>>(
-    options: &InitOptions,
-    governance: &GovernanceOptions,
-    makes_owner: bool,
     prepare: impl FnOnce(&NewReplica<'_>) -> Result<(), E>,
 ) -> Result<Owner, E> {
     // A consent is final and an owner outlives a journal, so a home that is made again keeps both.
@@ -216,7 +182,7 @@ fn init_home<E: From<ConfigError>>(
         let _lock = lock_vacant(&options.home, &given)?;
         let http = options.http_address.or_else(|| default_http(member));
         write_node(&options.home, &genesis, member, &key, &place, http, |replica| {
-            write_governance(&options.home, replica, governance, makes_owner)?;
+            write_governance(&options.home, replica, options.version, &options.owner)?;
             prepare(replica)
         })?;
         return Ok(Owner::Replica(member.clone()));
@@ -238,7 +204,8 @@ fn init_home<E: From<ConfigError>>(
     .into())
 }
 
-/// As [`init`], for a founder. It writes the genesis to `options.genesis`, and takes the owner from the join files.
+/// As [`init`], for a founder. It writes the genesis to `options.genesis`, consents to the newest version, and takes the owner from
+/// the join files.
 ///
 /// # Errors
 /// As [`init`]. Then the genesis is not left behind.
@@ -258,11 +225,12 @@ pub fn init_founder<E: From<ConfigError>>(
     let keys = founding.keys.get(&member.organization).ok_or_else(|| {
         ConfigError::Option("the join files have no owners, prefixes and clients; each organization adds them with `conclave join-file`".to_owned())
     })?;
-    let governance = GovernanceOptions { owner: Some(keys.owner.clone()), ..Default::default() };
+    let owner = FirstOwner::Given(Box::new(keys.owner.clone()));
     let is_new = !options.genesis.exists();
     create_directory(&options.home)?;
     assemble::save(&options.genesis, &founding.genesis)?;
-    let made = init_with(options, &governance, prepare);
+    let made =
+        init(&InitOptions { version: ClusterVersion::NEWEST, owner, ..options.clone() }, prepare);
     if made.is_err() && is_new {
         let _ = fs::remove_file(&options.genesis);
     }
@@ -276,34 +244,6 @@ pub fn init_founder<E: From<ConfigError>>(
 /// When an option is invalid, the owner is missing, the id is known to be taken, the home is taken, or `prepare` fails. Then
 /// nothing new stays behind.
 pub fn join<E: From<ConfigError>>(
-    options: &JoinOptions,
-    prepare: impl FnOnce(&NewReplica<'_>) -> Result<(), E>,
-) -> Result<Signed<Join>, E> {
-    join_without_owner(options, |replica| {
-        name_owner(&options.home, replica, options.owner.as_ref(), false)?;
-        prepare(replica)
-    })
-}
-
-/// As [`join`], but it makes a missing owner as [`init_with_new_owner`] does.
-///
-/// # Errors
-/// As [`join`].
-pub fn join_with_new_owner<E: From<ConfigError>>(
-    options: &JoinOptions,
-    prepare: impl FnOnce(&NewReplica<'_>) -> Result<(), E>,
-) -> Result<Signed<Join>, E> {
-    join_without_owner(options, |replica| {
-        name_owner(&options.home, replica, options.owner.as_ref(), true)?;
-        prepare(replica)
-    })
-}
-
-/// As [`join`], for a replica whose owner the vote on its complete join file names. It ignores `options.owner`.
-///
-/// # Errors
-/// As [`join`].
-pub fn join_without_owner<E: From<ConfigError>>(
     options: &JoinOptions,
     prepare: impl FnOnce(&NewReplica<'_>) -> Result<(), E>,
 ) -> Result<Signed<Join>, E> {
@@ -324,6 +264,9 @@ pub fn join_without_owner<E: From<ConfigError>>(
         key.write_pem(home.join("key")).map_err(ConfigError::from)?;
         members.store(home, &genesis)?;
         consent(ClusterVersion::NEWEST).give(home)?;
+        if let Some(owner) = &options.owner {
+            name_owner(home, replica, owner)?;
+        }
         prepare(replica)
     })?;
     Ok(join)
@@ -352,28 +295,26 @@ fn consent(version: ClusterVersion) -> ConsentFile {
 fn write_governance(
     home: &Path,
     replica: &NewReplica<'_>,
-    options: &GovernanceOptions,
-    makes_owner: bool,
+    version: ClusterVersion,
+    owner: &FirstOwner,
 ) -> Result<(), ConfigError> {
-    if options.version == ClusterVersion::FIRST {
+    if version == ClusterVersion::FIRST {
         return Ok(());
     }
-    name_owner(home, replica, options.owner.as_ref(), makes_owner)?;
+    name_owner(home, replica, owner)?;
     // A consent is final, so it follows everything that may be refused.
-    consent(options.version).give(home).map(drop)
+    consent(version).give(home).map(drop)
 }
 
-/// Names this owner, or else keeps the one that the home names. It makes an owner's key only if it is asked to.
 fn name_owner(
     home: &Path,
     replica: &NewReplica<'_>,
-    owner: Option<&Signed<Join>>,
-    makes_owner: bool,
+    owner: &FirstOwner,
 ) -> Result<(), ConfigError> {
     match owner {
-        Some(owner) => OwnerFile::first(home, replica.member, owner.clone()),
-        None if makes_owner => OwnerFile::ensure(home, replica.genesis, replica.member),
-        None => OwnerFile::require(home),
+        FirstOwner::Given(owner) => OwnerFile::first(home, replica.member, (**owner).clone()),
+        FirstOwner::Kept => OwnerFile::require(home),
+        FirstOwner::Made => OwnerFile::ensure(home, replica.genesis, replica.member),
     }
     .map(drop)
 }

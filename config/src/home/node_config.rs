@@ -113,10 +113,18 @@ pub struct NodeConfig {
     pub block_cache_mb: u64,
     /// Unflushed writes of journal and ledger together. Units: MiB.
     pub write_buffer_mb: u64,
+    /// The most of the state trie that is kept in memory. Units: MiB.
+    pub trie_cache_mb: u64,
     /// How long blocks are kept; for ever if absent.
     pub keep: Option<Duration>,
     /// The least size of the blocks between two snapshots of a replica that prunes. Units: MiB.
     pub snapshot_after_mb: u64,
+    /// Whether the replica relies on no quorum for signatures and state.
+    pub independent: bool,
+    /// Where the replica archives its blocks and snapshots; nowhere if absent.
+    pub archive: Option<Location>,
+    /// The longest that a stable block waits to be archived.
+    pub archive_interval: Duration,
 }
 
 impl NodeConfig {
@@ -124,6 +132,10 @@ impl NodeConfig {
     pub const BLOCK_CACHE_MB: u64 = 32;
     /// Default of `write_buffer_mb`.
     pub const WRITE_BUFFER_MB: u64 = 96;
+    /// Default of `trie_cache_mb`.
+    pub const TRIE_CACHE_MB: u64 = 384;
+    /// Default of `archive_minutes`.
+    pub const ARCHIVE_MINUTES: u64 = 10;
     /// Default of `snapshot_after_mb`.
     pub const SNAPSHOT_AFTER_MB: u64 = 256;
     /// Default of the log filter.
@@ -141,54 +153,6 @@ impl NodeConfig {
     }
 
     /// Checks the text of a node's file. Messages call the file `path`, and relative paths start from its directory.
-    ///
-    /// # Errors
-    /// When the content is invalid.
-    pub fn parse(path: &Path, text: &str) -> Result<Self, ConfigError> {
-        NodeSettings::parse(path, text).map(|settings| settings.config)
-    }
-
-    /// The blocks that the replica keeps; `None` if it keeps all.
-    #[must_use]
-    pub fn retention(&self) -> Option<Retention> {
-        let keep_ms = u64::try_from(self.keep?.as_millis()).unwrap_or(u64::MAX);
-        Some(Retention { keep_ms, snapshot_after_bytes: self.snapshot_after_mb << 20 })
-    }
-}
-
-/// All settings of a node's file, also those for which the released [`NodeConfig`] has no field.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct NodeSettings {
-    /// The settings that release 0.5 has too.
-    pub config: NodeConfig,
-    /// Whether the replica relies on no quorum for signatures and state.
-    pub independent: bool,
-    /// The most of the state trie that is kept in memory. Units: MiB.
-    pub trie_cache_mb: u64,
-    /// Where the replica archives its blocks and snapshots; nowhere if absent.
-    pub archive: Option<Location>,
-    /// The longest that a stable block waits to be archived.
-    pub archive_interval: Duration,
-}
-
-impl NodeSettings {
-    /// Default of `trie_cache_mb`.
-    pub const TRIE_CACHE_MB: u64 = 384;
-    /// Default of `archive_minutes`.
-    pub const ARCHIVE_MINUTES: u64 = 10;
-
-    /// As [`NodeConfig::load`]. A home without a file has the defaults, since a program may have made its [`NodeHome`] itself.
-    ///
-    /// # Errors
-    /// When the file cannot be read, or a value is invalid.
-    pub fn of_home(home: &Path) -> Result<Self, ConfigError> {
-        let path = home.join(FILE_NAME);
-        let text = if path.exists() { document::read(&path)? } else { "replica = 0".to_owned() };
-        Self::parse(&path, &text)?.with_variables(home, |name| std::env::var_os(name))
-    }
-
-    /// As [`NodeConfig::parse`].
     ///
     /// # Errors
     /// When the content is invalid.
@@ -217,7 +181,9 @@ impl NodeSettings {
         let replica = file.integer("replica", 0..=REPLICAS_MAX as u64 - 1)?;
         let keep_hours = file.optional_number("keep_hours", 0..=1_000_000)?;
         let snapshot_after_mb = file.optional_integer("snapshot_after_mb", 0..=1 << 20)?;
-        let mut config = NodeConfig {
+        let folder = path.parent().unwrap_or(Path::new(""));
+        let archive_minutes = file.optional_number("archive_minutes", 0..=100_000)?;
+        let mut config = Self {
             replica: ReplicaId(u16::try_from(replica).expect("at most REPLICAS_MAX replicas")),
             genesis: file.path("genesis", "../genesis.toml")?,
             cluster: cluster(&file)?,
@@ -228,11 +194,16 @@ impl NodeSettings {
             http_address: socket(&file, "http_address")?,
             addresses: addresses(&file)?,
             log_format: LogFormat::default(),
-            log_filter: NodeConfig::LOG_FILTER.to_owned(),
-            block_cache_mb: NodeConfig::BLOCK_CACHE_MB,
-            write_buffer_mb: NodeConfig::WRITE_BUFFER_MB,
+            log_filter: Self::LOG_FILTER.to_owned(),
+            block_cache_mb: Self::BLOCK_CACHE_MB,
+            write_buffer_mb: Self::WRITE_BUFFER_MB,
+            trie_cache_mb: Self::TRIE_CACHE_MB,
             keep: keep_hours.map(|hours| Duration::from_secs(3600).mul_f64(hours)),
-            snapshot_after_mb: snapshot_after_mb.unwrap_or(NodeConfig::SNAPSHOT_AFTER_MB),
+            snapshot_after_mb: snapshot_after_mb.unwrap_or(Self::SNAPSHOT_AFTER_MB),
+            independent: file.optional_boolean("independent")?.unwrap_or(false),
+            archive: archive(&file)?.map(|it| it.within(folder)),
+            archive_interval: Duration::from_secs(60)
+                .mul_f64(archive_minutes.unwrap_or(Self::ARCHIVE_MINUTES as f64)),
         };
         if let Some(log) = file.optional_section("log", "[log]", &["format", "filter"])? {
             if let Some(name) = log.optional_string("format", "\"auto\", \"text\" or \"json\"")? {
@@ -244,7 +215,6 @@ impl NodeSettings {
                 config.log_filter = filter.to_owned();
             }
         }
-        let mut trie_cache_mb = Self::TRIE_CACHE_MB;
         let keys = ["block_cache_mb", "write_buffer_mb", "trie_cache_mb"];
         if let Some(memory) = file.optional_section("memory", "[memory]", &keys)? {
             let cache = memory.optional_integer("block_cache_mb", 8..=1 << 20)?;
@@ -252,14 +222,16 @@ impl NodeSettings {
             let buffer = memory.optional_integer("write_buffer_mb", 32..=1 << 20)?;
             config.write_buffer_mb = buffer.unwrap_or(config.write_buffer_mb);
             let trie = memory.optional_integer("trie_cache_mb", 0..=1 << 20)?;
-            trie_cache_mb = trie.unwrap_or(trie_cache_mb);
+            config.trie_cache_mb = trie.unwrap_or(config.trie_cache_mb);
         }
-        let independent = file.optional_boolean("independent")?.unwrap_or(false);
-        let archive = archive(&file)?.map(|it| it.within(path.parent().unwrap_or(Path::new(""))));
-        let minutes = file.optional_number("archive_minutes", 0..=100_000)?;
-        let archive_interval =
-            Duration::from_secs(60).mul_f64(minutes.unwrap_or(Self::ARCHIVE_MINUTES as f64));
-        Ok(Self { config, independent, trie_cache_mb, archive, archive_interval })
+        Ok(config)
+    }
+
+    /// The blocks that the replica keeps; `None` if it keeps all.
+    #[must_use]
+    pub fn retention(&self) -> Option<Retention> {
+        let keep_ms = u64::try_from(self.keep?.as_millis()).unwrap_or(u64::MAX);
+        Some(Retention { keep_ms, snapshot_after_bytes: self.snapshot_after_mb << 20 })
     }
 }
 

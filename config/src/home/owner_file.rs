@@ -10,6 +10,7 @@
 //! The lines after the first are those of the owner's [join file](crate::genesis::join_file). The cluster takes each number once, so
 //! nobody can bring back an earlier owner by repeating the node's notice.
 
+use crate::client_key::KeySource;
 use crate::error::ConfigError;
 use crate::files::write_file;
 use crate::genesis::join_file;
@@ -108,8 +109,9 @@ impl OwnerFile {
             join_file::load_owner(directory.join(client_home::JOIN_FILE_NAME))?
         } else {
             let members = &MembersFile::of_home(home, genesis)?;
-            let organization = &member.organization;
-            client_home::create(&directory, &ClientOptions { genesis, members, organization })?
+            let (organization, key) = (&member.organization, KeySource::New);
+            let options = ClientOptions { genesis, members, organization, key, only_owner: false };
+            client_home::create(&directory, &options)?
         };
         Self::first(home, member, owner)
     }

@@ -18,7 +18,6 @@ use crate::home::consent_file::ConsentFile;
 use crate::home::from_key::source::{GENESIS, KEY, OWNER};
 use crate::home::owner_file::OwnerFile;
 use crate::home::{self, NewReplica};
-use crate::protocol::Algorithm;
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::version::{ClusterVersion, LeftBehind};
 use conclave_crypto::SecretKey;
@@ -41,23 +40,9 @@ pub enum Founded {
 /// When an option is invalid, something cannot be written, or the volumes are neither empty nor of one cluster.
 pub fn found<E: From<ConfigError>>(
     options: &TestnetOptions,
-    version: ClusterVersion,
-    prepare: impl FnMut(&NewReplica<'_>) -> Result<(), E>,
-) -> Result<Founded, E> {
-    found_with(options.protocol.into(), options, version, prepare)
-}
-
-/// As [`found`], with this algorithm in place of the options' protocol.
-///
-/// # Errors
-/// As [`found`].
-pub fn found_with<E: From<ConfigError>>(
-    algorithm: Algorithm,
-    options: &TestnetOptions,
-    version: ClusterVersion,
     mut prepare: impl FnMut(&NewReplica<'_>) -> Result<(), E>,
 ) -> Result<Founded, E> {
-    let (out, organizations) = (&options.out, check(algorithm, options)?);
+    let (out, organizations) = (&options.out, check(options)?);
     let each = |name| (0..options.replicas).map(move |id| out.join(format!("{name}{id}")));
     let with_genesis: Vec<PathBuf> = each("source").chain([out.join(CLIENTS)]).collect();
     if let Some(genesis) = common_genesis(&with_genesis)? {
@@ -76,8 +61,8 @@ pub fn found_with<E: From<ConfigError>>(
     }
     let keys = |count| (0..count).map(|_| SecretKey::generate()).collect::<Vec<_>>();
     let (replica_keys, client_keys) = (keys(options.replicas), keys(options.clients));
-    let genesis = new_genesis(algorithm, options, &organizations, &replica_keys, &client_keys)?;
-    write_replicas(out, &genesis, version, &replica_keys, &mut prepare)
+    let genesis = new_genesis(options, &organizations, &replica_keys, &client_keys)?;
+    write_replicas(out, &genesis, options.version, &replica_keys, &mut prepare)
         .and_then(|()| Ok(write_clients(&out.join(CLIENTS), &genesis, &client_keys)?))
         .inspect_err(|_| volumes.iter().for_each(|volume| remove(volume, true)))?;
     // The genesis comes last, so that no replica starts early and takes its volume for a lost disk.

@@ -89,11 +89,6 @@ impl FrameAssembler {
         Self { payload_max, partial: Vec::new() }
     }
 
-    /// Sets another cap from the next frame on, for a stream whose first frame is a hello.
-    pub fn set_payload_max(&mut self, payload_max: usize) {
-        self.payload_max = payload_max;
-    }
-
     /// Whether a frame has begun and is not complete.
     pub fn is_partial(&self) -> bool {
         !self.partial.is_empty()

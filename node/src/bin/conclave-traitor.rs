@@ -123,5 +123,6 @@ fn run<E: Engine + 'static>(
             shutdown.request();
         });
     }
-    server::run_in(directory.to_owned(), home, &shutdown, engine).map_err(|error| error.to_string())
+    server::run(directory.to_owned(), home, None, &shutdown, engine)
+        .map_err(|error| error.to_string())
 }

@@ -5,7 +5,7 @@ use super::{CommandError, cluster_version, create_journal, warn_of};
 use conclave_config::genesis::assemble::{self, AssembleOptions, Founding, fingerprint};
 use conclave_config::genesis::{join_file, settings};
 use conclave_config::home::{self, from_key, owner_file, replica_keys};
-use conclave_config::home::{GovernanceOptions, InitOptions, JoinOptions, Owner};
+use conclave_config::home::{FirstOwner, InitOptions, JoinOptions, Owner};
 use conclave_config::{Algorithm, ExitCode, genesis, shell_word};
 use conclave_consensus::common::join::Join;
 use conclave_consensus::common::membership::{Genesis, Member};
@@ -98,8 +98,8 @@ impl FoundingArgs {
             return Ok(None);
         };
         let limits = settings::limits(&limit, files.len())?;
-        let options = AssembleOptions { name, protocol: protocol.engine(), limits, files };
-        Ok(Some(assemble::found_with(protocol, &options)?))
+        let options = AssembleOptions { name, protocol, limits, files };
+        Ok(Some(assemble::assemble(&options)?))
     }
 }
 
@@ -126,22 +126,27 @@ fn refuse_to_return(options: &InitOptions, genesis: &Genesis) -> Result<(), Comm
 /// # Errors
 /// When the key is not in the genesis, the place is taken, or something cannot be written.
 pub fn run(args: InitArgs) -> Result<(), CommandError> {
-    let owner = args.owner.map(join_file::load_owner).transpose()?;
+    let owner = match args.owner {
+        Some(file) => FirstOwner::Given(Box::new(join_file::load_owner(file)?)),
+        None if args.make_owner => FirstOwner::Made,
+        None => FirstOwner::Kept,
+    };
     let InitArgs { genesis, home, http_address, members, .. } = args;
     let genesis = genesis.unwrap_or_else(|| home.join("genesis.toml"));
     if let (Some(seat), Some(organization)) = (args.seat.seat(), args.organization) {
+        let owner = (!args.no_owner).then_some(owner);
         let options =
             JoinOptions { genesis, members, organization, seat, home, http_address, owner };
-        return join_cluster(&options, args.no_owner, args.make_owner);
+        return join_cluster(&options);
     }
     let key = args.key.unwrap_or_else(|| home.join("key"));
-    let options = InitOptions { genesis, key, home, http_address };
-    let governance = GovernanceOptions { version: args.cluster_version, owner };
+    let options =
+        InitOptions { genesis, key, home, http_address, version: args.cluster_version, owner };
     if args.restore {
         let restore =
             if args.for_adoption { from_key::restore_for_adoption } else { from_key::restore };
         let next = if args.for_adoption { "repair adopt PACK" } else { "start" };
-        let Member { id, organization, .. } = restore(&options, members.as_deref(), &governance)?;
+        let Member { id, organization, .. } = restore(&options, members.as_deref())?;
         let (home, mut out) = (shell_word(&options.home), std::io::stdout().lock());
         writeln!(out, "replica {id} of {organization}: conclave-node {next} --home {home}")?;
         if members.is_none() {
@@ -169,10 +174,7 @@ pub fn run(args: InitArgs) -> Result<(), CommandError> {
     }
     let owner = match &founding {
         Some(founding) => home::init_founder(&options, founding, create_journal)?,
-        None if args.make_owner => {
-            home::init_with_new_owner(&options, &governance, create_journal)?
-        }
-        None => home::init_with(&options, &governance, create_journal)?,
+        None => home::init(&options, create_journal)?,
     };
     warn_of(&genesis);
     let home = shell_word(&options.home);
@@ -207,22 +209,13 @@ pub fn run(args: InitArgs) -> Result<(), CommandError> {
 }
 
 /// Makes the home of a replica that joins a running cluster, and says how it is admitted.
-fn join_cluster(
-    options: &JoinOptions,
-    no_owner: bool,
-    make_owner: bool,
-) -> Result<(), CommandError> {
-    let join = match (no_owner, make_owner) {
-        (true, _) => home::join_without_owner,
-        (false, true) => home::join_with_new_owner,
-        (false, false) => home::join,
-    };
-    let Join { organization, key, .. } = join(options, create_journal)?.value;
+fn join_cluster(options: &JoinOptions) -> Result<(), CommandError> {
+    let Join { organization, key, .. } = home::join(options, create_journal)?.value;
     let (id, home) = (options.seat.id, shell_word(&options.home));
     let file = shell_word(&options.home.join(replica_keys::JOIN_FILE_NAME));
     let mut out = std::io::stdout().lock();
     writeln!(out, "replica {id} of {organization}: conclave-node start --home {home}")?;
-    if no_owner {
+    if options.owner.is_none() {
         writeln!(
             out,
             "its key is {key}; unless it only observes, complete a copy of {file} with `conclave join-file`"

@@ -4,7 +4,6 @@ use super::CommandError;
 use conclave_config::files::directory_of;
 use conclave_config::genesis::join_file;
 use conclave_config::home::node_config::NodeHome;
-use conclave_config::home::node_config::NodeSettings;
 use conclave_config::home::replica_keys;
 use conclave_config::shell_word;
 use conclave_consensus::common::join::Seat;
@@ -132,7 +131,7 @@ pub fn next_key(args: NextKeyArgs) -> Result<(), CommandError> {
         std::io::stderr(),
         "back up {next} now: after the rotation, the backup of the present key is useless"
     );
-    if NodeSettings::of_home(&args.home)?.independent {
+    if home.config.independent {
         super::tell(
             "before the rotation, run `conclave-node independent` again, so that your clients list the next key too",
         );

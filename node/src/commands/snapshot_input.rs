@@ -3,7 +3,7 @@
 use crate::commands::{CommandError, tell};
 use conclave_config::ExitCode;
 use conclave_config::home::members_file::MembersFile;
-use conclave_config::home::node_config::NodeSettings;
+use conclave_config::home::node_config::NodeConfig;
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::message::LedgerTip;
 use conclave_consensus::execution::snapshot_file::{self, Part, SnapshotError, Summary};
@@ -58,7 +58,7 @@ impl<'a> SnapshotFile<'a> {
         draft: &Arc<impl Storage>,
     ) -> Result<(Summary, LedgerTip), CommandError> {
         // Nothing in a snapshot says which replica saved it.
-        if NodeSettings::of_home(home)?.independent {
+        if NodeConfig::load(home)?.independent {
             tell(
                 "warning: this replica is independent only if it has saved this snapshot itself; a quorum can invent any other",
             );

@@ -3,7 +3,7 @@
 use super::{CommandError, cluster_version, create_journal, warn_of};
 use conclave_config::program::command_line::on_disk;
 use conclave_config::testnet::volumes::{self, Founded};
-use conclave_config::testnet::{BASE_PORT, TestnetOptions, testnet_with};
+use conclave_config::testnet::{BASE_PORT, TestnetOptions, testnet};
 use conclave_config::{Address, AddressError, Algorithm, shell_word};
 use conclave_consensus::common::membership::Limits;
 use conclave_consensus::common::version::ClusterVersion;
@@ -69,20 +69,22 @@ pub fn run(args: TestnetArgs) -> Result<(), CommandError> {
     options.replicas = args.replicas;
     options.clients = args.clients;
     options.organizations = args.organizations;
+    options.protocol = args.protocol;
+    options.version = args.cluster_version;
     options.base_port = args.base_port;
-    options.host_names = args.hosts;
+    options.hosts = args.hosts;
     options.limits = Limits::for_replicas(args.replicas);
     let limits = &mut options.limits;
-    let on_one_host = if options.host_names.len() == 1 { args.replicas } else { 1 };
+    let on_one_host = if options.hosts.len() == 1 { args.replicas } else { 1 };
     limits.view_change_timeout_ms = args
         .view_change_timeout_ms
         .unwrap_or(limits.view_change_timeout_ms.saturating_mul(slowdown(on_one_host)));
     limits.rejoin_interval_ms = args.rejoin_interval_ms.unwrap_or(limits.rejoin_interval_ms);
 
     if args.volumes {
-        return found_on_volumes(args.protocol, &options, args.cluster_version);
+        return found_on_volumes(&options);
     }
-    let net = testnet_with(args.protocol, &options, args.cluster_version, create_journal)?;
+    let net = testnet(&options, create_journal)?;
     warn_of(&net.genesis);
     let mut out = std::io::stdout().lock();
     writeln!(out, "cluster {} in {}", net.cluster, options.out.display())?;
@@ -101,12 +103,8 @@ pub fn run(args: TestnetArgs) -> Result<(), CommandError> {
     Ok(())
 }
 
-fn found_on_volumes(
-    algorithm: Algorithm,
-    options: &TestnetOptions,
-    version: ClusterVersion,
-) -> Result<(), CommandError> {
-    let (genesis, state) = match volumes::found_with(algorithm, options, version, create_journal)? {
+fn found_on_volumes(options: &TestnetOptions) -> Result<(), CommandError> {
+    let (genesis, state) = match volumes::found(options, create_journal)? {
         Founded::Now(genesis) => (genesis, "is founded"),
         Founded::Before(genesis) => (genesis, "exists already, and stays as it is"),
     };

@@ -6,7 +6,7 @@ use crate::runtime::Failure;
 use crate::storage::{Kind, RocksStorage};
 use conclave_archive::{Access, Archiver, Flush, Schedule};
 use conclave_config::archive::{CREDENTIALS_FILE_NAME, Location};
-use conclave_config::home::node_config::NodeSettings;
+use conclave_config::home::node_config::NodeConfig;
 use conclave_consensus::execution::ledger::LedgerHandle;
 use conclave_consensus::host::Clearance;
 use std::sync::Arc;
@@ -19,10 +19,10 @@ pub(super) struct Archiving {
 }
 
 impl Archiving {
-    pub(super) fn of(settings: &NodeSettings) -> Option<Self> {
-        let snapshot_after_bytes = settings.config.snapshot_after_mb << 20;
-        let schedule = Schedule { interval: settings.archive_interval, snapshot_after_bytes };
-        Some(Self { location: settings.archive.clone()?, schedule, clearance: Arc::default() })
+    pub(super) fn of(config: &NodeConfig) -> Option<Self> {
+        let snapshot_after_bytes = config.snapshot_after_mb << 20;
+        let schedule = Schedule { interval: config.archive_interval, snapshot_after_bytes };
+        Some(Self { location: config.archive.clone()?, schedule, clearance: Arc::default() })
     }
 }
 

@@ -132,7 +132,7 @@ pub(super) fn start_clients(
             }
         }
     };
-    let handle = ClientEndpoint::start_with_introduction(transport, config, words, Arc::new(sink))?;
+    let handle = ClientEndpoint::start(transport, config, words, Arc::new(sink))?;
     late.set(Some(handle.clone()));
     Ok(handle)
 }

@@ -32,7 +32,6 @@ use conclave_config::Addresses;
 use conclave_config::ConfigError;
 use conclave_config::Protocol;
 use conclave_config::home::node_config::NodeHome;
-use conclave_config::home::node_config::NodeSettings;
 use conclave_config::program::memory;
 use conclave_consensus::agreement::engine::{Effect, Engine, JournalKey, Record};
 use conclave_consensus::common::membership::{Genesis, Member};
@@ -46,7 +45,7 @@ use opening::Ports;
 use parking_lot::Mutex;
 use sd_notify::NotifyState;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use threads::{Start, Threads};
 
@@ -149,48 +148,24 @@ pub struct EngineStart<E: Engine> {
     pub recover: fn(Recovery) -> Recovered<E>,
 }
 
-/// As [`run_in`], for a home that holds its data directory.
+/// Runs the node of the home that was loaded from this directory, until it is asked to stop, the cluster has removed it,
+/// or it cannot go on. `version` is the cluster's version according to the operator: once the cluster proves it, the replica
+/// consents to it instead of halting.
 ///
 /// # Errors
 /// [`NodeError`].
 pub fn run<E: Engine + 'static>(
-    home: NodeHome,
-    shutdown: &Shutdown,
-    start: EngineStart<E>,
-) -> Result<(), NodeError> {
-    let directory = home.config.data.parent().unwrap_or(Path::new(".")).to_owned();
-    run_in(directory, home, shutdown, start)
-}
-
-/// Runs the node of the home that was loaded from this directory, until it is asked to stop, the cluster has removed it,
-/// or it cannot go on.
-///
-/// # Errors
-/// [`NodeError`].
-pub fn run_in<E: Engine + 'static>(
-    directory: PathBuf,
-    home: NodeHome,
-    shutdown: &Shutdown,
-    start: EngineStart<E>,
-) -> Result<(), NodeError> {
-    run_following(directory, home, None, shutdown, start)
-}
-
-/// As [`run_in`], for a replica whose operator has said that the cluster has this `version`. Once the cluster proves that, the
-/// replica consents to it instead of halting.
-pub(crate) fn run_following<E: Engine + 'static>(
     directory: PathBuf,
     home: NodeHome,
     version: Option<ClusterVersion>,
     shutdown: &Shutdown,
     start: EngineStart<E>,
 ) -> Result<(), NodeError> {
-    let settings = NodeSettings::of_home(&directory)?;
-    if settings.independent && !home.genesis.faults().replicas_may_lie() {
+    if home.config.independent && !home.genesis.faults().replicas_may_lie() {
         let why = "`independent` needs replicas that sign their votes, and this cluster's trust each other; remove the setting";
         return Err(ConfigError::Option(why.to_owned()).into());
     }
-    let mut node = Node::new(directory, home, &settings);
+    let mut node = Node::new(directory, home);
     let mut rolled_back = None;
     let mut ports = node.bind()?;
     node.finish_rotation();
@@ -258,9 +233,9 @@ struct Node {
 }
 
 impl Node {
-    fn new(directory: PathBuf, home: NodeHome, settings: &NodeSettings) -> Self {
+    fn new(directory: PathBuf, home: NodeHome) -> Self {
         let wanted =
-            [home.config.block_cache_mb, home.config.write_buffer_mb, settings.trie_cache_mb];
+            [home.config.block_cache_mb, home.config.write_buffer_mb, home.config.trie_cache_mb];
         let [block_cache_mb, write_buffer_mb, trie_cache_mb] =
             caches::fitted(wanted, memory::limit());
         Self {
@@ -276,8 +251,8 @@ impl Node {
             data: home.config.data.clone(),
             resources: SharedResources::new(block_cache_mb, write_buffer_mb),
             retention: home.config.retention(),
-            archive: archiving::Archiving::of(settings),
-            is_independent: settings.independent,
+            archive: archiving::Archiving::of(&home.config),
+            is_independent: home.config.independent,
             trie_cache_bytes: usize::try_from(trie_cache_mb << 20).unwrap_or(usize::MAX),
             listen: home.listen_address,
             client_listen: home.client_listen_address,

@@ -379,7 +379,7 @@ fn start_transport<E: Engine + 'static>(
     failure: &Arc<Failure>,
 ) -> Result<TransportThread, TransportError> {
     let replica_cell = replica_cell.clone();
-    TransportThread::start_with("transport", failure.watch("transport"), move || {
+    TransportThread::start("transport", failure.watch("transport"), move || {
         replica_cell.before_sleep()
     })
 }

@@ -150,20 +150,11 @@ struct Connected {
 }
 
 impl ClientEndpoint {
-    /// Starts to accept on `thread`.
+    /// Starts to accept on `thread`, with the `words` of [`ClientEndpointHandle::set_introduction`] from the first handshake on.
     ///
     /// # Errors
     /// [`TransportError::Bind`] when the socket is refused, [`TransportError::Tls`] for the key.
     pub fn start(
-        thread: &TransportThread,
-        config: ClientEndpointConfig,
-        sink: ClientSink,
-    ) -> Result<ClientEndpointHandle, TransportError> {
-        Self::start_with_introduction(thread, config, None, sink)
-    }
-
-    /// As [`Self::start`], with the words of [`ClientEndpointHandle::set_introduction`] from the first handshake on.
-    pub(crate) fn start_with_introduction(
         thread: &TransportThread,
         config: ClientEndpointConfig,
         words: Option<String>,

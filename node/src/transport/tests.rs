@@ -180,7 +180,7 @@ fn framed(payload: &[u8]) -> Vec<u8> {
 
 #[test]
 fn a_port_in_use_is_named() {
-    let thread = TransportThread::start("transport").unwrap();
+    let thread = TransportThread::start("transport", (), || {}).unwrap();
     let (first, _events) = peers::start(&thread, 0, |_| {});
     let taken = first.local_address();
     let refused = Port::bind(taken).expect_err("the port is taken");
@@ -191,11 +191,11 @@ fn a_port_in_use_is_named() {
 
 #[test]
 fn a_stopped_thread_frees_its_ports() {
-    let thread = TransportThread::start("transport").unwrap();
+    let thread = TransportThread::start("transport", (), || {}).unwrap();
     let (mesh, _events) = peers::start(&thread, 0, |_| {});
     let address = mesh.local_address();
     thread.stop();
-    let thread = TransportThread::start("transport").unwrap();
+    let thread = TransportThread::start("transport", (), || {}).unwrap();
     let (_mesh, _events) = peers::start(&thread, 0, |config| {
         config.port = Port::bind(address).unwrap();
     });

@@ -40,20 +40,12 @@ pub(super) struct ThreadCore {
 }
 
 impl TransportThread {
-    /// Starts the thread. `name` shows in the system's list of threads.
+    /// Starts the thread. `name` shows in the system's list of threads. The thread calls `before_park` before its runtime blocks,
+    /// and first sends the frames which that queues. It keeps `kept` until it ends, in a panic too.
     ///
     /// # Errors
     /// [`TransportError::Thread`] when the system gives no thread or no event queue.
-    pub fn start(name: &str) -> Result<Self, TransportError> {
-        Self::start_with(name, (), || {})
-    }
-
-    /// As [`Self::start`], but calls `before_park` before the runtime blocks. Frames that it queues are sent before
-    /// that. The thread keeps `kept` until it ends, in a panic too.
-    ///
-    /// # Errors
-    /// As [`Self::start`].
-    pub fn start_with(
+    pub fn start(
         name: &str,
         kept: impl Send + 'static,
         before_park: impl Fn() + Send + Sync + 'static,

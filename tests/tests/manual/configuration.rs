@@ -3,7 +3,7 @@
 use super::{page, rows, sections};
 use conclave_config::genesis;
 use conclave_config::home::client_config::ClientConfig;
-use conclave_config::home::node_config::NodeSettings;
+use conclave_config::home::node_config::NodeConfig;
 use conclave_crypto::SecretKey;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -36,14 +36,14 @@ fn the_page_describes_every_key_of_the_genesis() {
 
 #[test]
 fn the_page_describes_every_key_of_a_node() {
-    check("node.toml", &[("replica", "0")], NodeSettings::parse);
+    check("node.toml", &[("replica", "0")], NodeConfig::parse);
 }
 
 #[test]
 fn every_key_of_a_node_has_a_variable_with_the_same_effect() {
     let least = Values::from([("replica".to_owned(), "0".to_owned())]);
     let parse =
-        |values: &Values| NodeSettings::parse(Path::new("home/node.toml"), &toml(values)).unwrap();
+        |values: &Values| NodeConfig::parse(Path::new("home/node.toml"), &toml(values)).unwrap();
     let page = page("reference/configuration.md");
     let (_, text) = sections(&page).find(|(heading, _)| *heading == "node.toml").unwrap();
     for row in rows(text) {

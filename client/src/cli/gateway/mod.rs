@@ -139,7 +139,7 @@ impl Gateway {
         };
         let patience = backend.calls.timeout().saturating_add(RESPONSE_TIME);
         tokio::select! {
-            ended = server.serve_until(Box::new(backend.clone()), identity, options, stop, patience) => ended?,
+            ended = server.serve(Box::new(backend.clone()), identity, options, stop, patience) => ended?,
             never = self.listening.renew(renewal) => match never {},
             Err(failure) = check => return Err(failure),
             never = backend.guard() => match never {},

@@ -8,7 +8,7 @@ use crate::cli::output::{Failure, Format, print, print_json, printable, warn};
 use clap::Args;
 use conclave_client_lib::Client;
 use conclave_client_lib::browse::{BrowseError, Browser, Comparison};
-use conclave_config::home::node_config::NodeSettings;
+use conclave_config::home::node_config::NodeConfig;
 use conclave_config::{ExitCode, genesis};
 use conclave_consensus::clients::receipt::{Demand, Facts};
 use conclave_consensus::common::membership::{Genesis, Member};
@@ -60,15 +60,15 @@ impl Check {
 enum Source<'a> {
     Client(Client),
     /// The files of a replica, which may have halted.
-    Home(&'a Path, Box<(NodeSettings, Genesis)>),
+    Home(&'a Path, Box<(NodeConfig, Genesis)>),
 }
 
 impl<'a> Source<'a> {
     fn of(common: &'a Common) -> Result<Self, Failure> {
         let Some(home) = common.node_home() else { return common.connect().map(Self::Client) };
-        let settings = NodeSettings::of_home(home)?;
-        let genesis = genesis::load(&settings.config.genesis)?;
-        Ok(Self::Home(home, Box::new((settings, genesis))))
+        let config = NodeConfig::load(home)?;
+        let genesis = genesis::load(&config.genesis)?;
+        Ok(Self::Home(home, Box::new((config, genesis))))
     }
 
     fn genesis(&self) -> &Genesis {
@@ -94,10 +94,9 @@ impl<'a> Source<'a> {
                 closing(client, compare).await
             }
             Self::Home(home, files) => {
-                let (header, NodeSettings { config, independent, .. }) =
-                    (verified.file.header(), &files.0);
+                let (header, config) = (verified.file.header(), &files.0);
                 let is_same = stored_hash(home, header.height)? == header.hash().to_string();
-                if is_same && !independent {
+                if is_same && !config.independent {
                     warn_of_trust(config.replica);
                 }
                 Ok(is_same.then_some(config.replica))

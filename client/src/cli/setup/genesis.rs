@@ -55,13 +55,9 @@ impl GenesisCommand {
     pub(crate) fn run(self, common: &Common) -> Result<ExitCode, Failure> {
         let Action::Assemble(Assemble { files, name, protocol, limit, out, homes }) = self.action;
         let files = conclave_system::shell::expand(&files);
-        let options = AssembleOptions {
-            name,
-            protocol: protocol.engine(),
-            limits: limits(&limit, files.len())?,
-            files,
-        };
-        let founding = assemble::found_with(protocol, &options)?;
+        let options =
+            AssembleOptions { name, protocol, limits: limits(&limit, files.len())?, files };
+        let founding = assemble::assemble(&options)?;
         let (genesis, keys) = (&founding.genesis, founding.keys.values());
         homes.iter().try_for_each(|home| first_homes::require_founder(home, &founding))?;
         assemble::save(&out, genesis)?;

@@ -54,9 +54,9 @@ impl Init {
         let genesis = &genesis::load(&self.genesis)?;
         let members = self.members.map(|path| MembersFile::load(path, genesis)).transpose()?;
         let (members, organization) = (&members.unwrap_or_default(), &self.organization);
-        let options = &ClientOptions { genesis, members, organization };
-        let source = key_source(self.key.as_deref(), self.passphrase);
-        let join = client_home::create_from(home, options, source, self.owner)?.value;
+        let key = key_source(self.key.as_deref(), self.passphrase);
+        let options = ClientOptions { genesis, members, organization, key, only_owner: self.owner };
+        let join = client_home::create(home, &options)?.value;
         let (file, cluster) = (home.join(client_home::JOIN_FILE_NAME), genesis.cluster());
         match common.format(Format::Simple) {
             Format::Json => print_json(&json!({

@@ -17,7 +17,7 @@ use crate::files::{HomePaths, create_directory};
 use crate::genesis::{self, join_file};
 use crate::home::members_file::{self, MembersFile};
 use crate::home::node_config::{self, NodeConfig};
-use crate::home::{self, GovernanceOptions, InitOptions, NewReplica, replica_keys};
+use crate::home::{self, FirstOwner, InitOptions, NewReplica, replica_keys};
 use crate::protocol::Protocol;
 use conclave_consensus::common::membership::{Genesis, Member};
 use conclave_consensus::common::version::ClusterVersion;
@@ -73,12 +73,6 @@ impl Source {
         }
         let id = self.entry()?.0.id;
         require_no_data(home)?;
-        let options = InitOptions {
-            genesis: self.directory.join(GENESIS),
-            key: self.directory.join(KEY),
-            home: home.to_path_buf(),
-            http_address: None,
-        };
         if !Protocol::of(&self.genesis).rejoins() {
             let message = format!(
                 "the volume is empty, and replica {id} cannot return without its journal; replace it with `conclave propose \
@@ -86,7 +80,15 @@ impl Source {
             );
             return Err(invalid(home, message));
         }
-        restore(&options, self.optional(members_file::FILE_NAME).as_deref(), &self.governance()?)?;
+        let options = InitOptions {
+            genesis: self.directory.join(GENESIS),
+            key: self.directory.join(KEY),
+            home: home.to_path_buf(),
+            http_address: None,
+            version: self.version,
+            owner: self.owner()?,
+        };
+        restore(&options, self.optional(members_file::FILE_NAME).as_deref())?;
         self.link_next_key(home).map(|()| Found::LostDisk)
     }
 
@@ -100,7 +102,7 @@ impl Source {
         home: &Path,
         create_journal: impl FnOnce(&NewReplica<'_>) -> Result<(), E>,
     ) -> Result<Member, E> {
-        let ((member, members), governance) = (self.entry()?, self.governance()?);
+        let ((member, members), owner) = (self.entry()?, self.owner()?);
         if !members.links.is_empty() && members.voters(&self.genesis).contains(&member) {
             let message = format!(
                 "replica {} is a voter of a cluster that has run, so this is not its first start",
@@ -108,7 +110,7 @@ impl Source {
             );
             return Err(invalid(&self.directory.join(members_file::FILE_NAME), message).into());
         }
-        if governance.owner.is_none() && self.version > ClusterVersion::FIRST {
+        if matches!(owner, FirstOwner::Kept) && self.version > ClusterVersion::FIRST {
             let message =
                 format!("a first start needs {OWNER}, the join file of the replica's owner");
             return Err(invalid(&self.directory, message).into());
@@ -122,7 +124,7 @@ impl Source {
         };
         let http = home::default_http(&member);
         home::write_node(home, &self.genesis, &member, &self.key, &place, http, |replica| {
-            home::write_governance(home, replica, &governance, false)?;
+            home::write_governance(home, replica, self.version, &owner)?;
             members.store(home, &self.genesis)?;
             if !self.genesis.membership.members.contains(&member) {
                 replica_keys::save_entry(home, &self.key, &member)?;
@@ -136,9 +138,9 @@ impl Source {
         Some(self.directory.join(name)).filter(|path| path.exists())
     }
 
-    fn governance(&self) -> Result<GovernanceOptions, ConfigError> {
+    fn owner(&self) -> Result<FirstOwner, ConfigError> {
         let owner = self.optional(OWNER).map(join_file::load_owner).transpose()?;
-        Ok(GovernanceOptions { version: self.version, owner })
+        Ok(owner.map(Box::new).map_or(FirstOwner::Kept, FirstOwner::Given))
     }
 
     /// The replica's entry, and the members among which it was found.

@@ -2,50 +2,43 @@
 //!
 //! Each value is turned into a line of TOML for the file's parser, so both accept the same values.
 
-use super::{FILE_NAME, NodeConfig, NodeSettings};
+use super::{FILE_NAME, NodeConfig};
 use crate::error::ConfigError;
 use crate::genesis::text::quoted;
 use crate::parse::nearest::nearest;
 use std::ffi::OsString;
 use std::path::Path;
-use std::time::Duration;
 
 const PREFIX: &str = "CONCLAVE_NODE_";
 
 /// A key of the file, the conversion of a variable to its TOML, and the assignment of its field.
-type Setting = (&'static str, fn(&str) -> String, fn(&mut NodeSettings, NodeSettings));
+type Setting = (&'static str, fn(&str) -> String, fn(&mut NodeConfig, NodeConfig));
 
 const SETTINGS: [Setting; 19] = [
-    ("replica", number, |to, from| to.config.replica = from.config.replica),
-    ("genesis", quoted, |to, from| to.config.genesis = from.config.genesis),
-    ("cluster", quoted, |to, from| to.config.cluster = from.config.cluster),
-    ("key", quoted, |to, from| to.config.key = from.config.key),
-    ("data", quoted, |to, from| to.config.data = from.config.data),
-    ("listen_address", quoted, |to, from| to.config.listen_address = from.config.listen_address),
+    ("replica", number, |to, from| to.replica = from.replica),
+    ("genesis", quoted, |to, from| to.genesis = from.genesis),
+    ("cluster", quoted, |to, from| to.cluster = from.cluster),
+    ("key", quoted, |to, from| to.key = from.key),
+    ("data", quoted, |to, from| to.data = from.data),
+    ("listen_address", quoted, |to, from| to.listen_address = from.listen_address),
     ("client_listen_address", quoted, |to, from| {
-        to.config.client_listen_address = from.config.client_listen_address;
+        to.client_listen_address = from.client_listen_address
     }),
-    ("http_address", quoted, |to, from| to.config.http_address = from.config.http_address),
-    ("keep_hours", number, |to, from| to.config.keep = from.config.keep),
-    ("snapshot_after_mb", number, |to, from| {
-        to.config.snapshot_after_mb = from.config.snapshot_after_mb;
-    }),
+    ("http_address", quoted, |to, from| to.http_address = from.http_address),
+    ("keep_hours", number, |to, from| to.keep = from.keep),
+    ("snapshot_after_mb", number, |to, from| to.snapshot_after_mb = from.snapshot_after_mb),
     ("archive", quoted, |to, from| to.archive = from.archive),
     ("archive_minutes", number, |to, from| to.archive_interval = from.archive_interval),
-    ("addresses", table, |to, from| to.config.addresses = from.config.addresses),
-    ("log.format", quoted, |to, from| to.config.log_format = from.config.log_format),
-    ("log.filter", quoted, |to, from| to.config.log_filter = from.config.log_filter),
-    ("memory.block_cache_mb", number, |to, from| {
-        to.config.block_cache_mb = from.config.block_cache_mb;
-    }),
-    ("memory.write_buffer_mb", number, |to, from| {
-        to.config.write_buffer_mb = from.config.write_buffer_mb;
-    }),
+    ("addresses", table, |to, from| to.addresses = from.addresses),
+    ("log.format", quoted, |to, from| to.log_format = from.log_format),
+    ("log.filter", quoted, |to, from| to.log_filter = from.log_filter),
+    ("memory.block_cache_mb", number, |to, from| to.block_cache_mb = from.block_cache_mb),
+    ("memory.write_buffer_mb", number, |to, from| to.write_buffer_mb = from.write_buffer_mb),
     ("memory.trie_cache_mb", number, |to, from| to.trie_cache_mb = from.trie_cache_mb),
     ("independent", boolean, |to, from| to.independent = from.independent),
 ];
 
-impl NodeSettings {
+impl NodeConfig {
     /// Overrides each setting for which `variable` returns a value that is not empty. Relative paths start from `home`.
     ///
     /// # Errors
@@ -68,27 +61,6 @@ impl NodeSettings {
             }
         }
         Ok(self)
-    }
-}
-
-impl NodeConfig {
-    /// As [`NodeSettings::with_variables`].
-    ///
-    /// # Errors
-    /// When a value is invalid.
-    pub fn with_variables(
-        self,
-        home: &Path,
-        variable: impl Fn(&str) -> Option<OsString>,
-    ) -> Result<Self, ConfigError> {
-        let settings = NodeSettings {
-            config: self,
-            independent: false,
-            trie_cache_mb: 0,
-            archive: None,
-            archive_interval: Duration::ZERO,
-        };
-        Ok(settings.with_variables(home, variable)?.config)
     }
 
     /// The setting's variable that is probably meant by this one, if it is misspelt. Other names may well begin alike, such

@@ -10,7 +10,6 @@ use super::snapshot_input::progress_bar;
 use conclave_archive::{Access, Archive, ArchiveError, Memory, Store, last_request};
 use conclave_config::archive::{CREDENTIALS_FILE_NAME, Location};
 use conclave_config::home::node_config::NodeConfig;
-use conclave_config::home::node_config::NodeSettings;
 use conclave_config::{ExitCode, genesis};
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::types::Sequence;
@@ -126,9 +125,7 @@ impl Source {
 
 impl Place {
     fn of_home(home: &Path) -> Result<Self, CommandError> {
-        // Unlike the settings, this fails if there is no home.
-        NodeConfig::load(home)?;
-        NodeSettings::of_home(home)?.archive.map(Self).ok_or_else(|| {
+        NodeConfig::load(home)?.archive.map(Self).ok_or_else(|| {
             let file = home.join(conclave_config::home::node_config::FILE_NAME);
             let message = format!("{} names no archive; add a line such as archive = \"s3://BUCKET/PREFIX\" above its first table", file.display());
             CommandError::new(ExitCode::InvalidInput, message)

@@ -22,7 +22,7 @@ use crate::transport::{ClientEndpointHandle, PeerMeshHandle};
 use conclave_config::ConfigError;
 use conclave_config::home::consent_file::{self, ConsentFile};
 use conclave_config::home::members_file::{self, MembersFile};
-use conclave_config::home::node_config::{self, NodeSettings};
+use conclave_config::home::node_config::{self, NodeConfig};
 use conclave_config::home::owner_file::{self, OwnerFile};
 use conclave_config::home::replica_keys;
 use conclave_consensus::clients::frames::introduction::Introduction;
@@ -138,9 +138,9 @@ impl<M> HomeThread<M> {
             let _ = self.replica.push(Source::Internal, 0, event);
         }
         // The next start reports a file that is not valid.
-        let settings = |home: PathBuf| Ok(NodeSettings::of_home(&home).ok());
-        if let Some(settings) = self.changed(seen, node_config::FILE_NAME, settings) {
-            self.shared.metrics.archive.note_setting(settings.archive);
+        let config = |home: PathBuf| Ok(NodeConfig::load(&home).ok());
+        if let Some(config) = self.changed(seen, node_config::FILE_NAME, config) {
+            self.shared.metrics.archive.note_setting(config.archive);
         }
         self.changed(seen, owner_file::FIRST_KEYS_NAME, owner_file::first_keys);
         self.clients.set_introduction(introduction(&self.identity.home, &self.shared));

@@ -21,7 +21,7 @@ impl Node {
     }
 
     fn introducing(words: Option<String>, adjust: impl FnOnce(&mut ClientLimits)) -> Self {
-        let thread = TransportThread::start("transport").unwrap();
+        let thread = TransportThread::start("transport", (), || {}).unwrap();
         let (sink, events) = collector();
         let stranger = key(99).public();
         let abuse_budget = Arc::new(AbuseBudget::default());
@@ -36,8 +36,7 @@ impl Node {
             limits: ClientLimits::default(),
         };
         adjust(&mut config.limits);
-        let endpoint =
-            ClientEndpoint::start_with_introduction(&thread, config, words, sink).unwrap();
+        let endpoint = ClientEndpoint::start(&thread, config, words, sink).unwrap();
         Self { thread, endpoint, events, abuse_budget }
     }
 

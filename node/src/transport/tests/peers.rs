@@ -52,7 +52,7 @@ impl Node {
     }
 
     fn with(id: u16, adjust: impl FnOnce(&mut PeerMeshConfig)) -> Self {
-        let thread = TransportThread::start("transport").unwrap();
+        let thread = TransportThread::start("transport", (), || {}).unwrap();
         let (mesh, events) = start(&thread, id, adjust);
         Self { id, thread, mesh, events }
     }
@@ -544,7 +544,7 @@ fn replicas_find_each_other_again_after_a_restart_of_either() {
         let other = 1 - restarted;
         let listen = nodes[restarted].address();
         nodes[other].up(restarted as u16);
-        let fresh = TransportThread::start("transport").unwrap();
+        let fresh = TransportThread::start("transport", (), || {}).unwrap();
         std::mem::replace(&mut nodes[restarted].thread, fresh).stop();
         nodes[other].down(restarted as u16);
         let (mesh, events) = start(&nodes[restarted].thread, restarted as u16, |config| {
