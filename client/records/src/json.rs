@@ -15,9 +15,7 @@ use std::io::{BufRead, BufReader, Read};
 
 use super::etcd;
 use super::exported::is_export;
-use super::record::{
-    FirstReleaseForm, ParsedRecord, RECORD_BYTES_MAX, Record, RecordError, too_long,
-};
+use super::record::{ParsedRecord, RECORD_BYTES_MAX, Record, RecordError, too_long};
 use super::sample::Sample;
 use super::syntax::find_name;
 
@@ -412,7 +410,7 @@ fn found(line: u64, text: &str) -> Result<ParsedRecord, String> {
         _ => return Err("expected exactly one of key and key_base64".into()),
     };
     let value = parsed.value.map(RawValue::get);
-    let (value, earlier) = match (value, parsed.value_base64) {
+    let value = match (value, parsed.value_base64) {
         (Some("null"), None) => {
             return Err("the value is null, and a key holds text or bytes: leave this line out, or write \"\" for an \
                         empty value"
@@ -421,10 +419,10 @@ fn found(line: u64, text: &str) -> Result<ParsedRecord, String> {
         (Some(text), None) if text.starts_with('"') => {
             let text: String =
                 serde_json::from_str(text).map_err(|error| expected(&error.to_string()))?;
-            (text.into_bytes(), FirstReleaseForm::Same)
+            text.into_bytes()
         }
-        (Some(other), None) => (other.as_bytes().to_vec(), FirstReleaseForm::Reprinted),
-        (None, Some(text)) => (decode("value_base64", text)?, FirstReleaseForm::Same),
+        (Some(other), None) => other.as_bytes().to_vec(),
+        (None, Some(text)) => decode("value_base64", text)?,
         _ => return Err("expected exactly one of value and value_base64".into()),
     };
     let (is_entry, is_sealed) = (parsed.mod_revision.is_some(), parsed.sealed == Some(true));
@@ -435,7 +433,6 @@ fn found(line: u64, text: &str) -> Result<ParsedRecord, String> {
         parsed.original.filter(|_| is_entry).or_else(|| open_all(opened?, &mut |_| None).ok());
     let value = original.map_or(value, String::into_bytes);
     Ok(ParsedRecord {
-        earlier,
         is_entry,
         is_sealed,
         is_leased: etcd::is_lease(parsed.lease),

@@ -70,8 +70,8 @@ impl From<csv::Error> for RecordError {
 #[doc(hidden)]
 pub struct ParsedRecord {
     pub record: Record,
-    /// Whether the record is written. One that is left out still counts in the progress of the import, because earlier
-    /// releases wrote it.
+    /// Whether the record is written. One that is left out still counts in the progress of the import, whose digest
+    /// covers the whole file.
     pub is_data: bool,
     /// Whether the record is an entry that `get` or `ledger export` printed, with its revisions. Its key is then the
     /// complete one.
@@ -84,18 +84,6 @@ pub struct ParsedRecord {
     pub is_ambiguous: bool,
     /// A note about the record for the user.
     pub note: Option<String>,
-    pub(super) earlier: FirstReleaseForm,
-}
-
-/// The form in which release 0.1.0 read the same record, so that an import that it began can be continued.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum FirstReleaseForm {
-    /// The same form.
-    Same,
-    /// The value as a JSON parser prints it again.
-    Reprinted,
-    /// Another key and value.
-    Row { key: Vec<u8>, value: Vec<u8> },
 }
 
 impl ParsedRecord {
@@ -108,7 +96,6 @@ impl ParsedRecord {
             is_leased: false,
             is_ambiguous: false,
             note: None,
-            earlier: FirstReleaseForm::Same,
         }
     }
 
@@ -121,26 +108,6 @@ impl ParsedRecord {
     /// Puts `prefix` before the key.
     pub fn prefix(&mut self, prefix: &[u8]) {
         self.record.key.splice(0..0, prefix.iter().copied());
-        if let FirstReleaseForm::Row { key, .. } = &mut self.earlier {
-            key.splice(0..0, prefix.iter().copied());
-        }
-    }
-
-    /// The record as release 0.1.0 read it.
-    pub fn as_read_earlier(&self) -> Record {
-        let mut record = self.record.clone();
-        match &self.earlier {
-            FirstReleaseForm::Same => {}
-            FirstReleaseForm::Reprinted => {
-                if let Ok(value) = serde_json::from_slice::<serde_json::Value>(&record.value) {
-                    record.value = value.to_string().into_bytes();
-                }
-            }
-            FirstReleaseForm::Row { key, value } => {
-                (record.key, record.value) = (key.clone(), value.clone());
-            }
-        }
-        record
     }
 }
 

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::io::Read;
 
 use super::json::JsonRecords;
-use super::record::{FirstReleaseForm, ParsedRecord, Record, RecordError};
+use super::record::{ParsedRecord, Record, RecordError};
 use super::rows::Rows;
 use super::sample::Sample;
 use super::syntax::{Header, Quotes, Syntax};
@@ -215,11 +215,7 @@ impl Records {
             if found.record.key.is_empty() {
                 return Err(RecordError::new(found.record.line, "the key is empty"));
             }
-            let length = found.record.key.len();
             found.record = self.keys.admit(found.record)?;
-            if let FirstReleaseForm::Row { key, .. } = &mut found.earlier {
-                key.extend(&found.record.key[length..]);
-            }
             Ok(found)
         });
         self.failed = found.is_err();

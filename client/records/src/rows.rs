@@ -11,7 +11,7 @@ use std::collections::HashSet;
 use super::dialect::{Dialect, dialect};
 use super::guesses::{Doubt, header_is_record, quotes_join_rows};
 use super::quoting::{RowLines, StrictQuotes};
-use super::record::{FirstReleaseForm, ParsedRecord, Record, RecordError};
+use super::record::{ParsedRecord, Record, RecordError};
 use super::sample::Sample;
 use super::syntax::{Header, Quotes, Syntax, find_name};
 
@@ -37,11 +37,8 @@ pub(super) struct Rows {
     reader: csv::Reader<StrictQuotes>,
     lines: RowLines,
     separator: u8,
-    spaced: bool,
     syntax: Syntax,
     columns: Vec<String>,
-    /// The column names exactly as they stand in the file; `None` if earlier releases read the rows in the same way.
-    columns_as_written: Option<Vec<String>>,
     header_line: u64,
     key_column: usize,
     /// Whether no row became a record yet.
@@ -74,10 +71,8 @@ impl Rows {
             reader,
             lines,
             separator,
-            spaced,
             syntax: syntax.clone(),
             columns: Vec::new(),
-            columns_as_written: None,
             header_line: 0,
             key_column: 0,
             first: true,
@@ -114,8 +109,7 @@ impl Rows {
             let reason = "the header has a NUL character; name the encoding, for instance --encoding utf-16le";
             return Err(RecordError::new(self.header_line, reason));
         }
-        let written: Vec<String> = header.iter().map(str::to_owned).collect();
-        let mut columns: Vec<String> = written.iter().map(|name| name.trim().to_owned()).collect();
+        let mut columns: Vec<String> = header.iter().map(|name| name.trim().to_owned()).collect();
         // A separator at the end of each row makes a column without a name.
         while columns.len() > 1 && columns.last().is_some_and(String::is_empty) {
             columns.pop();
@@ -130,7 +124,6 @@ impl Rows {
                 return Err(RecordError::new(self.header_line, reason));
             }
         }
-        self.columns_as_written = (written != columns || self.spaced).then_some(written);
         self.columns = columns;
         Ok(())
     }
@@ -181,7 +174,6 @@ impl Rows {
             let key = row[self.key_column].as_bytes().to_vec();
             let value = row_as_json(&self.columns, row.iter());
             let mut found = ParsedRecord::new(Record { line, key, value });
-            found.earlier = self.earlier(&row);
             found.is_data = !rule;
             found.note = doubt.or_else(|| self.note(&row, rule));
             self.first = false;
@@ -253,23 +245,6 @@ impl Rows {
             None => Ok(None),
             Some(Doubt::Slight) => Ok(Some(text.to_owned())),
             Some(Doubt::Strong) => Err(RecordError::new(line, text)),
-        }
-    }
-
-    /// The row as earlier releases read it, with every space and every unnamed column.
-    fn earlier(&self, row: &csv::StringRecord) -> FirstReleaseForm {
-        let Some(columns) = &self.columns_as_written else { return FirstReleaseForm::Same };
-        let spaced = |(index, field): (usize, &str)| {
-            let space = if self.spaced && index > 0 && !field.is_empty() { " " } else { "" };
-            format!("{space}{field}")
-        };
-        let columns: Vec<String> =
-            columns.iter().map(String::as_str).enumerate().map(spaced).collect();
-        let fields: Vec<String> = row.iter().enumerate().map(spaced).collect();
-        let key = fields[self.key_column].clone().into_bytes();
-        FirstReleaseForm::Row {
-            key,
-            value: row_as_json(&columns, fields.iter().map(String::as_str)),
         }
     }
 

@@ -40,7 +40,7 @@ use super::output::{Failure, Format, print, print_json};
 use input::{Input, Reading};
 use meter::Meter;
 use pipeline::{Imported, Pipeline, Shape, Stopped, overhead_of_one};
-use resuming::{Checkpoint, piped_name, skip};
+use resuming::{Checkpoint, skip};
 use samples::Samples;
 use sealing::Sender;
 
@@ -216,7 +216,7 @@ impl Import {
         if !self.visibility.sealed_for.readers.is_empty() || client.has_encryption_key() {
             self.check_can_write(client, &samples).await?;
         }
-        let checkpoint = self.checkpoint(client).await?;
+        let checkpoint = self.checkpoint(client.prefix());
         let (visibility, seals) = (self.visibility.clone(), Arc::clone(&reading.seals));
         let sender = Arc::new(Sender::new(client, visibility, seals, checkpoint.key.clone()));
         let held = sender.read_progress().await?;
@@ -310,8 +310,7 @@ impl Import {
             ));
         }
         let layout = named.or(csv.then_some(Layout::Csv));
-        let name = self.file_name().unwrap_or_else(piped_name);
-        let progress_key = Checkpoint::new(own, name, false).key;
+        let progress_key = self.checkpoint(own).key;
         let overhead = overhead_of_one(&progress_key, seals.over(&progress_key).is_some());
         Ok(Reading {
             layout,

@@ -18,9 +18,8 @@ use super::sealed_digest::SealedDigest;
 use super::sealing::Sender;
 use crate::cli::output::{Failure, printable};
 
-/// The name of the progress key that all imports from standard input shared in earlier releases. The names for pipes
-/// begin with it.
-const SHARED_NAME: &str = "stdin";
+/// The start of the names that imports from pipes get.
+const PIPE_NAME: &str = "stdin-";
 
 /// The most unfinished imports from pipes that `--resume` without a name lists.
 const UNFINISHED_MAX: usize = 5;
@@ -53,21 +52,10 @@ impl Import {
         conclave_system::files::name_on_disk(&self.file).filter(|name| !piped && name != "-")
     }
 
-    pub(super) async fn checkpoint(&self, client: &Client) -> Result<Checkpoint, Failure> {
-        let prefix = client.prefix();
-        if let Some(name) = self.file_name() {
-            return Ok(Checkpoint::new(prefix, name, false));
-        }
-        if self.resume {
-            let shared = Checkpoint::new(prefix, SHARED_NAME.to_owned(), false);
-            let (held, _) = client.get(&shared.key).await?;
-            let progress =
-                held.and_then(|held| serde_json::from_slice::<Progress>(&held.value).ok());
-            if progress.is_some_and(|progress| !progress.finished) {
-                return Ok(shared);
-            }
-        }
-        Ok(Checkpoint::new(prefix, piped_name(), true))
+    pub(super) fn checkpoint(&self, prefix: &[u8]) -> Checkpoint {
+        let name = self.file_name();
+        let temporary = name.is_none();
+        Checkpoint::new(prefix, name.unwrap_or_else(piped_name), temporary)
     }
 
     /// Warns that there is nothing to resume. For a pipe it also lists unfinished imports that the user may mean,
@@ -79,8 +67,7 @@ impl Import {
     ) -> Result<(), Failure> {
         let mut text = "no earlier import to resume; starting with the first record".to_owned();
         if checkpoint.temporary {
-            let piped =
-                [client.prefix(), PROGRESS.as_bytes(), SHARED_NAME.as_bytes(), b"-"].concat();
+            let piped = [client.prefix(), PROGRESS.as_bytes(), PIPE_NAME.as_bytes()].concat();
             let (entries, _, _) = client.prefixed(&piped, PIPES_MAX).await?;
             let unfinished = entries.iter().filter_map(|entry| {
                 let name = &entry.key[client.prefix().len() + PROGRESS.len()..];
@@ -142,8 +129,8 @@ impl Checkpoint {
 }
 
 /// A name for an import from a pipe, which no other import has.
-pub(super) fn piped_name() -> String {
-    format!("{SHARED_NAME}-{:08x}", rand::random::<u32>())
+fn piped_name() -> String {
+    format!("{PIPE_NAME}{:08x}", rand::random::<u32>())
 }
 
 /// Skips the records that are in the ledger already and checks that they are the same. Returns the progress after them, and the
@@ -154,14 +141,13 @@ pub(super) async fn skip(
     start: &Progress,
     file: &Path,
 ) -> Result<(Progress, SealedDigest), Failure> {
-    let (mut reached, mut earlier) = (Progress::start(), Progress::start());
+    let mut reached = Progress::start();
     let (mut sealed, mut values) = (SealedDigest::default(), HashMap::new());
     while reached.records < start.records {
         let Some(found) = records.recv().await else { break };
         let found =
             found.map_err(|error| Failure::invalid(format!("{}: {error}", file.display())))?;
         reached = reached.after_found(&found);
-        earlier = earlier.after(&found.as_read_earlier());
         if let Some(sender) = sender
             && let Some((seal, keys)) = sender.seal_of(&found).await?
         {
@@ -175,7 +161,6 @@ pub(super) async fn skip(
     // Up to release 0.8 the digest left sealed values out, so only the ledger tells whether they are the same.
     let is_same = reached.records == start.records
         && (sealed.matches(reached.digest, start.digest)
-            || earlier.digest == start.digest
             || (reached.digest == start.digest && are_stored(sender, &sealed, values).await?));
     if is_same {
         return Ok((reached, sealed));
