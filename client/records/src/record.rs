@@ -31,7 +31,6 @@ pub struct RecordError {
 
 impl RecordError {
     /// A reason may quote the file, which somebody else may have written, so its control characters are escaped.
-    #[doc(hidden)]
     pub fn new(line: u64, reason: impl Into<String>) -> Self {
         Self { line, reason: printable(&reason.into()) }
     }
@@ -67,7 +66,6 @@ impl From<csv::Error> for RecordError {
 
 /// A record with the details that an import needs.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct ParsedRecord {
     pub record: Record,
     /// Whether the record is written. One that is left out still counts in the progress of the import, whose digest

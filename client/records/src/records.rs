@@ -10,7 +10,7 @@ use super::json::JsonRecords;
 use super::record::{ParsedRecord, Record, RecordError};
 use super::rows::Rows;
 use super::sample::Sample;
-use super::syntax::{Header, Quotes, Syntax};
+use super::syntax::Syntax;
 use conclave_config::text::Utf8Text;
 
 /// Keys of one file that are remembered to notice a repeated one; 24 bytes each.
@@ -56,84 +56,41 @@ pub enum Repeats {
 }
 
 /// The user's options for a file. Whatever is `None` is found out from the file itself.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct Options<'a> {
+#[derive(Debug, Clone, Default)]
+pub struct Options {
     /// The layout.
     pub layout: Option<Layout>,
-    /// The column of a CSV file with the key; the first one by default.
-    pub key: Option<&'a str>,
-    /// The separator between the fields of a CSV file.
-    pub separator: Option<u8>,
-    /// The encoding of the text.
+    /// The column of CSV with the key, by default the first; or the field with the key, if JSON objects are stored whole.
+    pub key: Option<String>,
+    /// The encoding of a text without a byte order mark, if that is not UTF-8.
     pub encoding: Option<&'static Encoding>,
+    /// The syntax of CSV.
+    pub syntax: Syntax,
+    /// By default a repeated key is refused where rows or objects are stored whole, because a column with repeated values is not a
+    /// key. Otherwise the later record wins.
+    pub repeats: Option<Repeats>,
 }
 
-/// Opens the records of a CSV file.
-///
-/// # Errors
-/// When there is no header line, it names a column twice, or it has no column `key`.
-pub fn csv(
-    input: impl Read + 'static,
-    key: Option<&str>,
-    repeats: Repeats,
-) -> Result<Records, RecordError> {
-    let options = Options { key, layout: Some(Layout::Csv), ..Options::default() };
-    open(input, options, Some(repeats))
-}
-
-/// Opens the records of a file of JSON lines: `{"key": "…", "value": …}` each.
-///
-/// `value` is a string, or any other JSON value, which is stored as its text. Bytes that are no text come as
-/// `key_base64` and `value_base64`. Blank lines are skipped.
-#[must_use]
-pub fn json_lines(input: impl Read + 'static, repeats: Repeats) -> Records {
-    let options = Options { layout: Some(Layout::Jsonl), ..Options::default() };
-    open(input, options, Some(repeats))
-        .unwrap_or_else(|error| Records::new(Source::Unreadable(error), repeats))
-}
-
-/// Opens the records of a file of either layout. Without `repeats`, a repeated key is refused in CSV, because a column
-/// with repeated values is no key; in JSON lines the later record wins.
+/// Opens the records of a file.
 ///
 /// # Errors
 /// When the text cannot be read, or is CSV without a header that fits.
-pub fn open(
-    input: impl Read + 'static,
-    options: Options<'_>,
-    repeats: Option<Repeats>,
-) -> Result<Records, RecordError> {
-    // A caller of this function has no way to settle a doubt, so the file is read by the rules of RFC 4180.
-    let syntax = Syntax { quotes: Some(Quotes::Csv), header: Header::FirstLine, key_field: None };
-    open_with(input, options, &syntax, repeats)
-}
-
-/// As [`open`], with the further options of the command line. JSON objects that are stored whole are like rows of CSV: a
-/// repeated key is refused by default.
-#[doc(hidden)]
-pub fn open_with(
-    input: impl Read + 'static,
-    options: Options<'_>,
-    syntax: &Syntax,
-    repeats: Option<Repeats>,
-) -> Result<Records, RecordError> {
+pub fn open(input: impl Read + 'static, options: &Options) -> Result<Records, RecordError> {
     let mut text = Sample::new(<Utf8Text>::new(Box::new(input), options.encoding)?);
     let layout = match options.layout {
         Some(layout) => layout,
-        None if syntax.key_field.is_some() => layout_with_key(text.look(1)?),
+        None if options.key.is_some() => layout_with_key(text.look(1)?),
         None => layout(text.look(1)?),
     };
-    let (source, usual) = match layout {
+    let source = match layout {
         Layout::Csv => {
-            let rows = Rows::open(text, options.key, options.separator, syntax)?;
-            (Source::Csv(Box::new(rows)), Repeats::Refuse)
+            Source::Csv(Box::new(Rows::open(text, options.key.as_deref(), &options.syntax)?))
         }
-        Layout::Jsonl => {
-            let usual =
-                if syntax.key_field.is_some() { Repeats::Refuse } else { Repeats::Overwrite };
-            (Source::Json(JsonRecords::new(text, syntax.key_field.clone())?), usual)
-        }
+        Layout::Jsonl => Source::Json(JsonRecords::new(text, options.key.clone())?),
     };
-    Ok(Records::new(source, repeats.unwrap_or(usual)))
+    let is_whole = layout == Layout::Csv || options.key.is_some();
+    let usual = if is_whole { Repeats::Refuse } else { Repeats::Overwrite };
+    Ok(Records { source, keys: Keys::new(options.repeats.unwrap_or(usual)), failed: false })
 }
 
 /// The layout of a text that starts like this. Rows of several columns are CSV; everything else is left to the JSON
@@ -162,7 +119,6 @@ fn layout_with_key(start: &[u8]) -> Layout {
 
 /// The place in each record from which its key is taken.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum KeySource {
     /// A column of CSV.
     Column(String),
@@ -180,36 +136,30 @@ pub struct Records {
 enum Source {
     Csv(Box<Rows>),
     Json(JsonRecords),
-    Unreadable(RecordError),
 }
 
 impl Records {
-    fn new(source: Source, repeats: Repeats) -> Self {
-        Self { source, keys: Keys::new(repeats), failed: false }
-    }
-
     /// Where the keys come from; `None` for JSON records of the form `{"key":…,"value":…}`.
-    #[doc(hidden)]
     pub fn key_source(&self) -> Option<KeySource> {
         match &self.source {
             Source::Csv(rows) => Some(KeySource::Column(rows.key_column().to_owned())),
             Source::Json(records) => {
                 records.key_field().map(|field| KeySource::Field(field.to_owned()))
             }
-            Source::Unreadable(_) => None,
         }
     }
+}
 
-    /// The next record, with the details that an import needs.
-    #[doc(hidden)]
-    pub fn read(&mut self) -> Option<Result<ParsedRecord, RecordError>> {
+impl Iterator for Records {
+    type Item = Result<ParsedRecord, RecordError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
         if self.failed {
             return None;
         }
         let read = match &mut self.source {
             Source::Csv(rows) => rows.next(),
             Source::Json(records) => records.next(),
-            Source::Unreadable(error) => Err(error.clone()),
         };
         let found = read.transpose()?.and_then(|mut found| {
             if found.record.key.is_empty() {
@@ -220,19 +170,6 @@ impl Records {
         });
         self.failed = found.is_err();
         Some(found)
-    }
-}
-
-impl Iterator for Records {
-    type Item = Result<Record, RecordError>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        loop {
-            match self.read()? {
-                Ok(found) if !found.is_data => {}
-                other => return Some(other.map(|found| found.record)),
-            }
-        }
     }
 }
 
@@ -288,9 +225,29 @@ fn short_digest(key: &[u8]) -> [u8; 16] {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{Header, Quotes};
+
+    fn csv(
+        input: impl Read + 'static,
+        key: Option<&str>,
+        repeats: Repeats,
+    ) -> Result<Records, RecordError> {
+        let syntax =
+            Syntax { separator: None, quotes: Some(Quotes::Csv), header: Header::FirstLine };
+        let (key, repeats) = (key.map(str::to_owned), Some(repeats));
+        open(input, &Options { layout: Some(Layout::Csv), key, encoding: None, syntax, repeats })
+    }
+
+    fn json_lines(text: &'static str) -> Records {
+        open(text.as_bytes(), &Options { layout: Some(Layout::Jsonl), ..Options::default() })
+            .unwrap()
+    }
 
     fn rows(text: &'static str, key: Option<&str>, repeats: Repeats) -> Vec<(u64, String, String)> {
-        csv(text.as_bytes(), key, repeats).unwrap().map(|record| texts(record.unwrap())).collect()
+        csv(text.as_bytes(), key, repeats)
+            .unwrap()
+            .map(|found| texts(found.unwrap().record))
+            .collect()
     }
 
     fn texts(record: Record) -> (u64, String, String) {
@@ -380,8 +337,8 @@ mod tests {
     fn json_lines_are_read_with_any_value_and_bytes() {
         let text = "{\"key\":\"a\",\"value\":\"text\"}\n\n  \
                     {\"value\":{\"n\":1},\"key\":\"b\"}\n{\"key_base64\":\"/w==\",\"value_base64\":\"AAE=\"}";
-        let found: Vec<_> = json_lines(text.as_bytes(), Repeats::Overwrite)
-            .map(|record| record.unwrap())
+        let found: Vec<_> = json_lines(text)
+            .map(|found| found.unwrap().record)
             .map(|record| (record.line, record.key, record.value))
             .collect();
         assert_eq!(
@@ -395,11 +352,8 @@ mod tests {
     }
 
     fn parsed(text: &str, key: Option<&str>) -> Result<Vec<ParsedRecord>, RecordError> {
-        let syntax =
-            Syntax { quotes: None, header: Header::Assumed, key_field: key.map(str::to_owned) };
-        let options = Options { key, ..Options::default() };
-        let mut records = open_with(std::io::Cursor::new(text.to_owned()), options, &syntax, None)?;
-        std::iter::from_fn(|| records.read()).collect()
+        let options = Options { key: key.map(str::to_owned), ..Options::default() };
+        open(std::io::Cursor::new(text.to_owned()), &options)?.collect()
     }
 
     #[test]
@@ -451,9 +405,7 @@ mod tests {
             ("{\"key\":\"a\",\"vaule\":1}\n", 1, "vaule"),
             ("{\"key\":\"\",\"value\":1}\n", 1, "key is empty"),
         ] {
-            let error = json_lines(text.as_bytes(), Repeats::Overwrite)
-                .find_map(Result::err)
-                .expect("one line is bad");
+            let error = json_lines(text).find_map(Result::err).expect("one line is bad");
             assert_eq!(error.line, line, "{error}");
             assert!(error.reason.contains(reason), "{error}");
         }

@@ -46,17 +46,17 @@ pub(super) struct Rows {
 }
 
 impl Rows {
-    /// Reads the header. `key` is the name of the column with the key, and `separator` separates the fields.
+    /// Reads the header. `key` is the name of the column with the key.
     pub(super) fn open(
         mut text: Sample,
         key: Option<&str>,
-        separator: Option<u8>,
         syntax: &Syntax,
     ) -> Result<Self, RecordError> {
         let (named, bytes) = separator_line(text.look(1)?);
         text.skip(bytes);
         let quoting = syntax.quotes != Some(Quotes::None);
-        let Dialect { separator, spaced } = dialect(&mut text, separator.or(named), quoting)?;
+        let Dialect { separator, spaced } =
+            dialect(&mut text, syntax.separator.or(named), quoting)?;
         let first_line = if bytes > 0 { 2 } else { 1 };
         let input =
             StrictQuotes::new(text.into_text(), separator, spaced, first_line).quoting(quoting);

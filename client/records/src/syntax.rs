@@ -1,19 +1,18 @@
 //! The options with which a user describes a file whose syntax is ambiguous.
 
-/// The options that settle how a file is read, beyond those in `records::Options`.
+/// The options that settle how a CSV file is read.
 #[derive(Debug, Clone, Default)]
-#[doc(hidden)]
 pub struct Syntax {
+    /// The separator between fields. With `None` the first rows tell.
+    pub separator: Option<u8>,
     /// The meaning of quotes in CSV. With `None` they are read as in RFC 4180, unless that probably loses records.
     pub quotes: Option<Quotes>,
+    /// Where the names of the columns are.
     pub header: Header,
-    /// The field with the key, if JSON objects are stored whole.
-    pub key_field: Option<String>,
 }
 
 /// The values of `--quotes`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-#[doc(hidden)]
 pub enum Quotes {
     /// Quotes enclose a field, which may then contain separators and line breaks (RFC 4180)
     Csv,
@@ -23,7 +22,6 @@ pub enum Quotes {
 
 /// Where the names of a CSV file's columns are.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum Header {
     /// In the first line, unless that looks like a record.
     #[default]

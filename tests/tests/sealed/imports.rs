@@ -1,7 +1,7 @@
 //! Resumed imports of sealed values.
 
 use conclave_client::cli::import::pipeline::Progress;
-use conclave_client::cli::import::records::Record;
+use conclave_records::Record;
 use conclave_tests::Setup;
 
 use super::{sh, start};

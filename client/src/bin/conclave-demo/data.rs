@@ -76,7 +76,7 @@ pub(super) fn shipments(count: u32) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_client::cli::import::records::{self, Repeats};
+    use conclave_records::{Options, open};
 
     #[test]
     fn generated_shipments_are_always_the_same_and_all_readable() {
@@ -85,10 +85,8 @@ mod tests {
         let digest = conclave_crypto::digest::digest("test", &[text.as_bytes()]).to_string();
         assert_eq!(&digest[..8], "55f70e8b", "the generator changed");
         let bytes = std::io::Cursor::new(text.clone().into_bytes());
-        let records: Vec<_> = records::csv(bytes, Some("Shipment"), Repeats::Refuse)
-            .unwrap()
-            .map(Result::unwrap)
-            .collect();
+        let options = Options { key: Some("Shipment".into()), ..Options::default() };
+        let records: Vec<_> = open(bytes, &options).unwrap().map(Result::unwrap).collect();
         assert_eq!(records.len(), 1000);
         assert!(text.contains(SHIPMENT));
     }

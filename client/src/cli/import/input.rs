@@ -7,12 +7,8 @@ use conclave_config::program::streams::open_input;
 use conclave_consensus::clients::sealing::Withheld;
 use conclave_consensus::common::membership::Limits;
 use conclave_records::exported::{has_placeholder, is_export, was_decrypted};
-use conclave_records::{
-    KeySource, Layout, Options, ParsedRecord, Record, RecordError, Records, Repeats, Syntax,
-    open_with,
-};
+use conclave_records::{KeySource, Options, ParsedRecord, Record, RecordError, Records, open};
 use conclave_system::files::is_regular;
-use encoding_rs::Encoding;
 use std::fs::File;
 use std::io::{self, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
@@ -38,12 +34,7 @@ pub(super) const PROGRESS: &str = "_import/";
 /// The user's options for reading a file, and the cluster's limits for its records.
 #[derive(Debug, Clone)]
 pub(super) struct Reading {
-    pub(super) layout: Option<Layout>,
-    pub(super) key: Option<String>,
-    pub(super) separator: Option<u8>,
-    pub(super) encoding: Option<&'static Encoding>,
-    pub(super) syntax: Syntax,
-    pub(super) repeats: Option<Repeats>,
+    pub(super) options: Options,
     /// Whether rows that look like those of an export are stored as they are written.
     pub(super) takes_exports: bool,
     /// Set when the file is opened, so that the summary can tell where the keys came from.
@@ -164,13 +155,7 @@ impl Input {
 
 impl Reading {
     fn open(&self, file: File, bytes: Arc<AtomicU64>) -> Result<Pass, RecordError> {
-        let options = Options {
-            layout: self.layout,
-            key: self.key.as_deref(),
-            separator: self.separator,
-            encoding: self.encoding,
-        };
-        let records = open_with(Counted::new(file, bytes), options, &self.syntax, self.repeats)?;
+        let records = open(Counted::new(file, bytes), &self.options)?;
         if let Some(source) = records.key_source() {
             self.key_source.get_or_init(|| source);
         }
@@ -178,7 +163,7 @@ impl Reading {
     }
 
     fn next(&self, pass: &mut Pass) -> Option<Result<ParsedRecord, RecordError>> {
-        Some(pass.records.read()?.and_then(|mut found| {
+        Some(pass.records.next()?.and_then(|mut found| {
             self.check_not_exported(&found.record, pass)?;
             if found.is_ambiguous && !self.takes_exports {
                 let reason = "the key and the value look like etcd's base64; import the unchanged output of etcdctl to have them \

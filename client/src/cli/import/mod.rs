@@ -4,7 +4,6 @@ mod dry_run;
 mod input;
 pub mod meter;
 pub mod pipeline;
-pub mod records;
 mod resuming;
 mod samples;
 mod sealed_digest;
@@ -23,8 +22,8 @@ use conclave_config::ExitCode;
 use conclave_consensus::common::membership::Limits;
 use conclave_consensus::execution::kv::Transaction;
 use conclave_records::{
-    Header, KeySource, Layout, ParsedRecord, Quotes, RecordError, Repeats, Syntax, parse_encoding,
-    parse_separator,
+    Header, KeySource, Layout, Options, ParsedRecord, Quotes, RecordError, Repeats, Syntax,
+    parse_encoding, parse_separator,
 };
 use encoding_rs::Encoding;
 use serde_json::{Value, json};
@@ -313,15 +312,16 @@ impl Import {
         let progress_key = self.checkpoint(own).key;
         let overhead = overhead_of_one(&progress_key, seals.over(&progress_key).is_some());
         Ok(Reading {
-            layout,
-            key: self.key.clone(),
-            separator: self.delimiter,
-            encoding: self.encoding,
+            options: Options {
+                layout,
+                key: self.key.clone(),
+                encoding: self.encoding,
+                syntax: Syntax { separator: self.delimiter, quotes: self.quotes, header },
+                repeats: self.number_repeats.then_some(Repeats::Number),
+            },
             takes_exports: self.as_written,
-            repeats: self.number_repeats.then_some(Repeats::Number),
             prefix: self.prefix.as_ref().map_or(own, |prefix| prefix.as_bytes()).to_vec(),
             keeps_prefix: self.prefix.is_none(),
-            syntax: Syntax { quotes: self.quotes, header, key_field: self.key.clone() },
             key_source: Arc::default(),
             mixed: Arc::default(),
             limits,

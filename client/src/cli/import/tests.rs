@@ -2,6 +2,7 @@
 
 use super::pipeline::Progress;
 use super::*;
+use conclave_records::Record;
 
 fn import(resume: bool) -> Import {
     Import { resume, ..Import::of("dir/oui.csv".into(), "k") }
@@ -60,7 +61,7 @@ fn the_largest_record_takes_all_room_that_a_transaction_has() {
     let held = Some(progress.encode());
     let mut pipeline = Pipeline::new(submit, key, shape, held, progress);
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-    let record = records::Record { line: 1, key: b"k".to_vec(), value };
+    let record = Record { line: 1, key: b"k".to_vec(), value };
     runtime.block_on(async {
         pipeline.push(record).await.unwrap();
         pipeline.flush().await.unwrap_err();
@@ -72,7 +73,7 @@ fn the_largest_record_takes_all_room_that_a_transaction_has() {
 fn continued(text: &str, start: &Progress) -> Result<(Vec<Vec<u8>>, Progress), Failure> {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), text).unwrap();
-    let reading = Reading { layout: None, ..reading() };
+    let reading = Reading { options: Options::default(), ..reading() };
     let mut records = Input::open(file.path()).unwrap().stream(reading, Arc::default());
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     runtime.block_on(async {
@@ -87,7 +88,7 @@ fn continued(text: &str, start: &Progress) -> Result<(Vec<Vec<u8>>, Progress), F
 
 fn progress_of(records: &[(&str, &str)]) -> Progress {
     records.iter().fold(Progress::start(), |progress, (key, value)| {
-        progress.after(&records::Record { line: 0, key: (*key).into(), value: (*value).into() })
+        progress.after(&Record { line: 0, key: (*key).into(), value: (*value).into() })
     })
 }
 
