@@ -412,8 +412,8 @@ fn a_file_that_is_absent_huge_or_not_text_is_named() {
     assert_eq!(error.exit_code(), ExitCode::Io);
     assert!(error.to_string().starts_with(&format!("cannot read {}: ", path.display())), "{error}");
     for (bytes, message) in [
-        (&b"\xff\xfe#\0#"[..], "genesis.toml:1: this is not UTF-16LE text"),
-        (b"# a\n# M\xfcller\n", "genesis.toml:2: this line is not UTF-8 text"),
+        (&b"\xff\xfe#\0#"[..], "genesis.toml:1: this is damaged, or is not UTF-8 text"),
+        (b"# a\n# M\xfcller\n", "genesis.toml:2: this is damaged, or is not UTF-8 text"),
     ] {
         std::fs::write(&path, bytes).unwrap();
         let error = genesis::load(&path).unwrap_err();

@@ -13,7 +13,7 @@ class Input(Case):
         text = "\ufeff" + _TEXT.replace('"format"', '"\\u0066ormat"')
         for encoding in "utf-8", "utf-16-le", "utf-16-be":
             self.assertTrue(self._is_proven(text.encode(encoding)), encoding)
-            self.assertTrue(self._is_proven(_TEXT.encode(encoding)), encoding)
+            self.assertEqual(self._is_proven(_TEXT.encode(encoding)), encoding == "utf-8", encoding)
 
     def test_a_number_has_one_spelling_and_a_field_occurs_once(self) -> None:
         for index in "-0", "0.0", "0e0", "00", "false", '"0"', "NaN", "9" * 5000, '0, "index": 0':

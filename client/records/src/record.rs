@@ -43,9 +43,8 @@ pub(super) fn invalid_data(error: RecordError) -> io::Error {
 
 impl From<io::Error> for RecordError {
     fn from(error: io::Error) -> Self {
-        if let Some(NotText { line, reason, .. }) = error.get_ref().and_then(|it| it.downcast_ref())
-        {
-            return Self::new(*line, reason);
+        if let Some(NotText { line, reason }) = error.get_ref().and_then(|it| it.downcast_ref()) {
+            return Self::new(*line, *reason);
         }
         let found = error.get_ref().and_then(|inner| inner.downcast_ref::<Self>());
         found.cloned().unwrap_or_else(|| Self::new(1, format!("cannot read further: {error}")))

@@ -77,6 +77,7 @@ pub struct Options {
 /// When the text cannot be read, or is CSV without a header that fits.
 pub fn open(input: impl Read + 'static, options: &Options) -> Result<Records, RecordError> {
     let mut text = Sample::new(<Utf8Text>::new(Box::new(input), options.encoding)?);
+    refuse_nul(text.look(1)?)?;
     let layout = match options.layout {
         Some(layout) => layout,
         None if options.key.is_some() => layout_with_key(text.look(1)?),
@@ -91,6 +92,18 @@ pub fn open(input: impl Read + 'static, options: &Options) -> Result<Records, Re
     let is_whole = layout == Layout::Csv || options.key.is_some();
     let usual = if is_whole { Repeats::Refuse } else { Repeats::Overwrite };
     Ok(Records { source, keys: Keys::new(options.repeats.unwrap_or(usual)), failed: false })
+}
+
+/// Refuses a NUL in the first line, or right behind it. UTF-16 without a byte order mark may be valid UTF-8, but it has a NUL beside
+/// each separator and line end.
+fn refuse_nul(start: &[u8]) -> Result<(), RecordError> {
+    let end = start.iter().position(|byte| matches!(byte, b'\r' | b'\n')).unwrap_or(start.len());
+    if start.iter().take(end + 2).any(|byte| *byte == 0) {
+        let reason = "a NUL character shows that this is binary data, or text in another encoding; save it as UTF-8, or name the \
+                      encoding, for instance --encoding utf-16le";
+        return Err(RecordError::new(1, reason));
+    }
+    Ok(())
 }
 
 /// The layout of a text that starts like this. Rows of several columns are CSV; everything else is left to the JSON
@@ -322,6 +335,25 @@ mod tests {
         assert!(failure("", None).contains("empty file"));
         assert!(failure("a,b,a\n", None).contains("'a' twice"));
         assert!(failure("a,b\n", Some("c")).contains("no column 'c'; the header has 'a', 'b'"));
+    }
+
+    #[test]
+    fn utf16_without_a_mark_is_read_only_if_its_encoding_is_named() {
+        for text in ["id,v\r\nk,1\r\n", "Имя\nk\n", "{\"key\":\"k\",\"value\":1}"] {
+            let bytes = Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes));
+            let layout = Some(if text.starts_with('{') { Layout::Jsonl } else { Layout::Csv });
+            let read = |encoding, header| {
+                let syntax = Syntax { header, ..Syntax::default() };
+                let options = Options { layout, encoding, syntax, ..Options::default() };
+                open(std::io::Cursor::new(bytes.clone()), &options)?.next().unwrap()
+            };
+            for header in [Header::FirstLine, Header::Given(vec!["a".into(), "b".into()])] {
+                assert!(read(None, header).unwrap_err().reason.contains("--encoding utf-16le"));
+            }
+            let found = read(Some(encoding_rs::UTF_16LE), Header::FirstLine).unwrap();
+            assert_eq!(found.record.key, b"k");
+        }
+        assert_eq!(rows("k,v\na,\0\n", None, Repeats::Refuse)[0].2, r#"{"k":"a","v":"\u0000"}"#);
     }
 
     #[test]

@@ -105,10 +105,6 @@ impl Rows {
     fn take_header(&mut self, header: &csv::ByteRecord) -> Result<(), RecordError> {
         let header = csv::StringRecord::from_byte_record(header.clone())
             .map_err(|_| RecordError::new(self.header_line, not_utf8("the header")))?;
-        if header.as_slice().contains('\0') {
-            let reason = "the header has a NUL character; name the encoding, for instance --encoding utf-16le";
-            return Err(RecordError::new(self.header_line, reason));
-        }
         let mut columns: Vec<String> = header.iter().map(|name| name.trim().to_owned()).collect();
         // A separator at the end of each row makes a column without a name.
         while columns.len() > 1 && columns.last().is_some_and(String::is_empty) {

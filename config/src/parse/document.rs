@@ -38,7 +38,7 @@ pub(crate) fn read(path: &Path) -> Result<String, ConfigError> {
     text::decode(&bytes).map_err(|NotText { line, reason }| ConfigError::Invalid {
         path: path.to_path_buf(),
         line: Some(line as usize),
-        message: reason,
+        message: reason.to_owned(),
     })
 }
 

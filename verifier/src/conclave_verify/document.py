@@ -96,21 +96,13 @@ def parse_json(data: bytes) -> Node:
 
 
 def decode_text(data: bytes) -> str:
-    """Decode UTF-8 or UTF-16, with or without a byte order mark."""
+    """Decode UTF-8, or UTF-16 with a byte order mark."""
     require(len(data) <= FILE_BYTES_MAX, "the file is larger than 64 MiB")
-    match tuple(data[:2]):
-        case (0xFF, 0xFE) | (0xFE, 0xFF):
-            encoding = "utf-16"
-        case (_, 0):
-            encoding = "utf-16-le"
-        case (0, _):
-            encoding = "utf-16-be"
-        case _:
-            encoding = "utf-8-sig"
+    encoding = "utf-16" if data.startswith((b"\xff\xfe", b"\xfe\xff")) else "utf-8-sig"
     try:
         return data.decode(encoding)
     except UnicodeDecodeError:
-        raise NotProvenError("the file is neither UTF-8 nor UTF-16") from None
+        raise NotProvenError("the file is damaged, or is not UTF-8 text") from None
 
 
 def _unique(pairs: list[tuple[str, object]]) -> dict[str, object]:
