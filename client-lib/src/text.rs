@@ -169,26 +169,18 @@ pub fn looks_like_option(typed: &[u8]) -> bool {
 /// The longest time that a command or a call waits.
 pub(crate) const DURATION_MAX: Duration = Duration::from_secs(366 * 86_400);
 
-/// Parses a duration of the command line: `500ms`, `10s`, `2m`, `1h`, or seconds without a unit.
+/// Parses a duration with its unit, of at most 366 days: `500ms`, `1.5s`, `2m`, `1h 30m`.
 ///
 /// # Errors
 /// A sentence that says what was expected.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let expected = || format!("expected a duration such as 500ms, 10s, 2m or 1h, found '{text}'");
-    let split = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
-    let (number, unit) = text.split_at(split);
-    let seconds = match unit {
-        "ms" => 0.001,
-        "" | "s" => 1.0,
-        "m" => 60.0,
-        "h" => 3600.0,
-        _ => return Err(expected()),
-    };
-    let number: f64 = number.parse().map_err(|_| expected())?;
-    Duration::try_from_secs_f64(number * seconds)
-        .ok()
-        .filter(|duration| *duration <= DURATION_MAX)
-        .ok_or_else(expected)
+    match humantime::parse_duration(text) {
+        Ok(duration) if duration <= DURATION_MAX => Ok(duration),
+        Ok(_) => Err(format!("expected at most 366 days, found '{text}'")),
+        Err(_) => Err(format!(
+            "expected a duration with its unit, such as 500ms, 10s, 2m or 1h, found '{text}'"
+        )),
+    }
 }
 
 /// A count with thousands separated: `1,234,567`.
@@ -289,13 +281,18 @@ mod tests {
     }
 
     #[test]
-    fn durations_carry_their_unit_and_default_to_seconds() {
-        for (text, milliseconds) in
-            [("500ms", 500), ("10s", 10_000), ("2m", 120_000), ("1h", 3_600_000), ("1.5", 1500)]
-        {
+    fn durations_need_a_unit_and_have_a_limit() {
+        for (text, milliseconds) in [
+            ("500ms", 500),
+            ("10s", 10_000),
+            ("2m", 120_000),
+            ("1h", 3_600_000),
+            ("1.5s", 1500),
+            ("0", 0),
+        ] {
             assert_eq!(parse_duration(text), Ok(Duration::from_millis(milliseconds)), "{text}");
         }
-        for text in ["", "s", "-1s", "1d", "1e9h", "1 s", "1.2.3s", "99999999h", "nan"] {
+        for text in ["", "s", "-1s", "10", "1.5", "367d", "1e9h", "1.2.3s", "99999999h", "nan"] {
             assert!(parse_duration(text).is_err(), "{text}");
         }
     }

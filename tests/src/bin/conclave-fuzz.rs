@@ -2,6 +2,7 @@
 
 use cap::Cap;
 use clap::Parser;
+use conclave_client::text::parse_duration;
 use conclave_tests::{fuzz, print_line};
 use std::alloc::System;
 use std::path::PathBuf;
@@ -17,7 +18,7 @@ static ALLOCATOR: Cap<System> = Cap::new(System, usize::MAX);
 #[command(name = "conclave-fuzz", version)]
 struct Arguments {
     /// How long in all, as in 30s, 10m or 2h
-    #[arg(long = "for", value_name = "TIME", value_parser = duration, default_value = "20s")]
+    #[arg(long = "for", value_name = "TIME", value_parser = parse_duration, default_value = "20s")]
     time: Duration,
     /// The maximum number of executions of each decoder
     #[arg(long, default_value_t = u64::MAX)]
@@ -31,18 +32,6 @@ struct Arguments {
     /// Where an input that fails is written
     #[arg(long, value_name = "FILE", default_value = "failing-input")]
     save: PathBuf,
-}
-
-fn duration(text: &str) -> Result<Duration, String> {
-    let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
-    let number: u64 = digits.parse().map_err(|_| "expected a time, as 30s or 10m".to_owned())?;
-    match &text[digits.len()..] {
-        "ms" => Ok(Duration::from_millis(number)),
-        "s" => Ok(Duration::from_secs(number)),
-        "m" => Ok(Duration::from_secs(number * 60)),
-        "h" => Ok(Duration::from_secs(number * 3600)),
-        _ => Err("expected ms, s, m or h behind the number".to_owned()),
-    }
 }
 
 fn main() -> ExitCode {
