@@ -1,31 +1,18 @@
 //! Private keys as files: PKCS#8 (RFC 5958) in PEM (RFC 7468), as `openssl genpkey -algorithm ed25519` writes them.
 //!
 //! Key files are written in version 1, without the public key, since OpenSSL 3.0 refuses to read version 2. Both
-//! versions are read; a public key in a version 2 file must be the one that belongs to the private key. The DER of
-//! version 1 has 48 bytes:
-//!
-//! | bytes | content                                                        |
-//! |-------|----------------------------------------------------------------|
-//! | 2     | `30 2e`: sequence of 46 bytes                                  |
-//! | 3     | `02 01 00`: version 1                                          |
-//! | 7     | `30 05 06 03 2b 65 70`: algorithm 1.3.101.112, Ed25519         |
-//! | 4     | `04 22 04 20`: octet string that holds an octet string         |
-//! | 32    | the seed                                                       |
+//! versions are read; a public key in a version 2 file must be the one that belongs to the private key.
 
 use std::io;
 use std::path::Path;
 
+use ed25519_dalek::SigningKey;
 use ed25519_dalek::pkcs8::spki::der::pem::LineEnding;
-use ed25519_dalek::pkcs8::{PrivateKeyInfoRef, SecretDocument};
+use ed25519_dalek::pkcs8::{DecodePrivateKey as _, EncodePrivateKey as _, KeypairBytes};
 use zeroize::Zeroizing;
 
 use crate::key_file::KeyFile;
 use crate::keys::{KeyError, PublicKey, SecretKey};
-
-const DER_PREFIX: [u8; 16] =
-    [0x30, 0x2e, 0x02, 0x01, 0, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20];
-
-const LABEL: &str = "PRIVATE KEY";
 
 impl SecretKey {
     /// Reads a plain key file.
@@ -68,9 +55,7 @@ impl SecretKey {
     /// # Panics
     /// If the key is external.
     pub fn to_pem(&self) -> Zeroizing<String> {
-        SecretDocument::try_from(&self.to_pkcs8_der()[..])
-            .and_then(|document| document.to_pem(LABEL, LineEnding::LF))
-            .expect("48 bytes of DER have a PEM form")
+        self.version_1().to_pkcs8_pem(LineEnding::LF).expect("a seed has a PEM form")
     }
 
     /// The key as PKCS#8 version 1, for libraries that take no other form, such as rustls.
@@ -78,45 +63,23 @@ impl SecretKey {
     /// # Panics
     /// If the key is external.
     pub fn to_pkcs8_der(&self) -> Zeroizing<Vec<u8>> {
-        let mut der = Zeroizing::new(Vec::with_capacity(DER_PREFIX.len() + 32));
-        der.extend_from_slice(&DER_PREFIX);
-        der.extend_from_slice(self.seed().expect("the key is not external"));
-        der
+        self.version_1().to_pkcs8_der().expect("a seed has a DER form").to_bytes()
+    }
+
+    fn version_1(&self) -> KeypairBytes {
+        KeypairBytes {
+            secret_key: *self.seed().expect("the key is not external"),
+            public_key: None,
+        }
     }
 }
 
 /// Reads the text of a key file. Says what is wrong without repeating any of it.
-///
-/// The document is taken apart here, and not by the ready-made conversion, since that one leaves copies of the seed in
-/// memory that nobody zeroes.
 fn parse(text: &str) -> Result<SecretKey, &'static str> {
-    if let Some(reason) = mistaken_for_a_key(text) {
-        return Err(reason);
-    }
-    let (label, document) =
-        SecretDocument::from_pem(text).map_err(|_| "it is not one PEM document")?;
-    if label != LABEL {
-        return Err("it is a PEM document of another kind");
-    }
-    let info = PrivateKeyInfoRef::try_from(document.as_bytes())
-        .map_err(|_| "the PEM document does not hold PKCS#8")?;
-    let ed25519 = info.algorithm.oid == ed25519_dalek::ed25519::pkcs8::ALGORITHM_OID;
-    if !ed25519 || info.algorithm.parameters.is_some() {
-        return Err("it is a key for another algorithm");
-    }
-    let seed = info
-        .private_key
-        .as_bytes()
-        .strip_prefix(&[0x04, 0x20])
-        .and_then(|seed| <&[u8; 32]>::try_from(seed).ok())
-        .ok_or("the private key does not have 32 bytes")?;
-    let key = SecretKey::from_seed_ref(seed);
-    match info.public_key {
-        Some(stated) if stated.as_bytes() != Some(key.public().as_bytes()) => {
-            Err("its public key does not belong to its private key")
-        }
-        _ => Ok(key),
-    }
+    let key = SigningKey::from_pkcs8_pem(text).map_err(|_| {
+        mistaken_for_a_key(text).unwrap_or("it is damaged, or is not an Ed25519 key in PKCS#8")
+    })?;
+    Ok(SecretKey::from_seed_ref(key.as_bytes()))
 }
 
 /// Recognizes what people give in place of a private key.

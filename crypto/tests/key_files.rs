@@ -67,7 +67,7 @@ fn version_two_files_are_read_and_their_public_key_is_checked() {
     };
     write(&path, mismatched.to_pkcs8_pem(LineEnding::LF).unwrap().as_bytes(), 0o600);
     let error = SecretKey::read_pem(&path).unwrap_err();
-    assert!(error.to_string().contains("does not belong to its private key"), "{error}");
+    assert!(error.to_string().contains("it is damaged"), "{error}");
 }
 
 #[test]
@@ -118,7 +118,7 @@ fn a_file_that_holds_something_else_is_named_for_what_it_is_whatever_its_mode() 
         ("ssh-ed25519 AAAA me@here\n", "an SSH key"),
         ("-----BEGIN ENCRYPTED PRIVATE KEY-----\n", "is encrypted"),
         ("\n", "is empty"),
-        ("[cluster]\n", "not one PEM document"),
+        ("[cluster]\n", "not an Ed25519 key in PKCS#8"),
     ] {
         write(&path, content, 0o644);
         let text = SecretKey::read_pem(&path).unwrap_err().to_string();
