@@ -203,8 +203,6 @@ mod crowded_out;
 mod driver;
 mod dry_run;
 pub mod error;
-#[cfg(feature = "etcd")]
-mod etcd;
 pub mod events;
 #[doc(hidden)]
 pub mod for_cli;

@@ -2,12 +2,10 @@
 //! demonstration.
 //!
 //! The client library is the crate [`conclave_client_lib`], whose front page is its guide. This crate re-exports all of
-//! it, so `conclave_client::Client` and `conclave_client_lib::Client` are the same type. Without the default feature
-//! `cli`, nothing else is built.
+//! it, so `conclave_client::Client` and `conclave_client_lib::Client` are the same type.
 
 #![warn(missing_docs)]
 
-#[cfg(feature = "cli")]
 pub mod cli;
 
 pub use conclave_client_lib::*;

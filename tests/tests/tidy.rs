@@ -69,18 +69,7 @@ const DEPENDENCIES_FORBIDDEN: [(&str, &[&str]); 8] = [
     ("config", &["conclave-node", "conclave-client-lib", "tokio", "quinn", "rocksdb"]),
     ("http", &["conclave-consensus", "conclave-etcd"]),
     ("etcd", &["conclave-node", "conclave-client-lib", "rocksdb"]),
-    (
-        "client",
-        &[
-            "conclave-node",
-            "rocksdb",
-            "axum",
-            "clap",
-            "indicatif",
-            "tikv-jemallocator",
-            "tracing-subscriber",
-        ],
-    ),
+    ("client", &["conclave-node", "rocksdb", "tikv-jemallocator"]),
     ("sim", &["conclave-node", "conclave-client-lib", "tokio", "rocksdb"]),
 ];
 
@@ -292,32 +281,24 @@ fn dependencies_run_one_way_and_the_core_does_no_io() {
 
 /// A build without the feature would compile the dependencies a second time, so this test reads the code instead.
 #[test]
-fn the_libraries_use_nothing_that_only_the_feature_cli_brings() {
-    let sources = sources();
+fn config_uses_what_its_feature_cli_brings_only_behind_that_feature() {
+    let manifest = fs::read_to_string(root().join("config/Cargo.toml")).unwrap();
+    let optional = manifest.lines().filter(|line| line.contains("optional = true"));
+    let mut names: Vec<String> =
+        optional.map(|line| line.split(' ').next().unwrap().replace('-', "_")).collect();
+    assert!(!names.is_empty(), "config has no optional dependencies");
+    names.extend(["command_line", "when"].map(str::to_owned));
     let mut found = String::new();
-    for (package, gated) in [
-        ("client", &["cli", "bin", "main.rs"][..]),
-        ("client-lib", &["etcd.rs"][..]),
-        ("config", &["program/command_line.rs", "program/when.rs"][..]),
-    ] {
-        let manifest = fs::read_to_string(root().join(package).join("Cargo.toml")).unwrap();
-        let optional = manifest.lines().filter(|line| line.contains("optional = true"));
-        let mut names: Vec<String> =
-            optional.map(|line| line.split(' ').next().unwrap().replace('-', "_")).collect();
-        assert!(!names.is_empty(), "{package} has no optional dependencies");
-        names.extend(["cli", "command_line", "when"].map(str::to_owned));
-        for source in sources.iter().filter(|source| !source.is_test) {
-            let Some(file) = source.path.strip_prefix(&format!("{package}/src/")) else { continue };
-            if gated.iter().any(|gated| is_in(file, gated)) {
-                continue;
-            }
-            for (number, line) in source.lines() {
-                let mut paths = code(line)
-                    .split(|c| !is_word(c) && c != ':')
-                    .filter(|path| path.contains("::"));
-                if paths.any(|path| starts_with_any(path, &names)) {
-                    writeln!(found, "{}:{number}: {}", source.path, line.trim()).unwrap();
-                }
+    for source in sources().iter().filter(|source| !source.is_test) {
+        let Some(file) = source.path.strip_prefix("config/src/") else { continue };
+        if ["program/command_line.rs", "program/when.rs"].contains(&file) {
+            continue;
+        }
+        for (number, line) in source.lines() {
+            let mut paths =
+                code(line).split(|c| !is_word(c) && c != ':').filter(|path| path.contains("::"));
+            if paths.any(|path| starts_with_any(path, &names)) {
+                writeln!(found, "{}:{number}: {}", source.path, line.trim()).unwrap();
             }
         }
     }

@@ -1,6 +1,6 @@
 //! The cluster as the gateway needs it, implemented with [`Client`].
 
-use conclave_client_lib::calls::{CallFailure, Called};
+use conclave_client_lib::calls::Called;
 use conclave_client_lib::client::Client;
 use conclave_client_lib::error::ClientError;
 use conclave_client_lib::lease::{self, Lease};
@@ -21,6 +21,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use super::cluster_error::cluster_error;
 use super::namespace::Namespace;
 use super::refusals::Refusals;
 use crate::cli::output::warn;
@@ -72,7 +73,7 @@ impl Backend {
         if has_envelope && let Some(why) = self.calls.fault_of_keys().await {
             return Err(ClusterError::Failed(why));
         }
-        self.open_single_keys(call, &mut called.response).await.map_err(CallFailure::Client)?;
+        self.open_single_keys(call, &mut called.response).await.map_err(cluster_error)?;
         Ok(reply(called))
     }
 
@@ -114,13 +115,13 @@ impl Cluster for Backend {
     fn call_with_position(&self, call: Call) -> Pending<'_, (Reply, Option<RequestPosition>)> {
         Box::pin(async move {
             if let Some(mistake) =
-                self.namespace.mistake(&self.control).await.map_err(CallFailure::Client)?
+                self.namespace.mistake(&self.control).await.map_err(cluster_error)?
             {
                 return Err(ClusterError::Refused(Refusal::Malformed(mistake).into()));
             }
             let called = self.calls.call(&call).await;
             let called =
-                called.inspect_err(|it| self.refusals.note_sealed(it)).map_err(ClusterError::from);
+                called.inspect_err(|it| self.refusals.note_sealed(it)).map_err(cluster_error);
             if let Err(error) = &called {
                 Box::pin(self.refusals.explain(&self.calls, &call, error)).await;
             }
@@ -138,24 +139,32 @@ impl Cluster for Backend {
 
     fn read<'a>(&'a self, call: Call, may_hold: MayHold<'a>) -> Pending<'a, Reply> {
         Box::pin(async move {
-            self.decrypted(&call, self.calls.query_within(&call, may_hold).await?).await
+            self.decrypted(
+                &call,
+                self.calls.query_within(&call, may_hold).await.map_err(cluster_error)?,
+            )
+            .await
         })
     }
 
     fn read_stale<'a>(&'a self, call: Call, may_hold: MayHold<'a>) -> Pending<'a, Reply> {
         let client = self.calls.clone().with_consistency(Consistency::Stale);
-        Box::pin(
-            async move { self.decrypted(&call, client.query_within(&call, may_hold).await?).await },
-        )
+        Box::pin(async move {
+            self.decrypted(
+                &call,
+                client.query_within(&call, may_hold).await.map_err(cluster_error)?,
+            )
+            .await
+        })
     }
 
     fn barrier(&self) -> Pending<'_, Revision> {
-        Box::pin(async move { Ok(self.control.barrier().await?.revision) })
+        Box::pin(async move { Ok(self.control.barrier().await.map_err(cluster_error)?.revision) })
     }
 
     fn renew(&self, lease: LeaseId) -> Pending<'_, Option<RenewedLease>> {
         Box::pin(async move {
-            let renewed = self.control.renew_lease(lease).await?;
+            let renewed = self.control.renew_lease(lease).await.map_err(cluster_error)?;
             Ok(renewed.map(|lease @ Lease { ttl, revision, .. }| RenewedLease {
                 ttl,
                 valid_until: std::time::Instant::now() + lease.remaining(),
@@ -166,7 +175,7 @@ impl Cluster for Backend {
 
     fn time_to_live(&self, lease: LeaseId, with_keys: bool) -> Pending<'_, Option<TimeToLive>> {
         Box::pin(async move {
-            let found = self.calls.time_to_live(lease, with_keys).await?;
+            let found = self.calls.time_to_live(lease, with_keys).await.map_err(cluster_error)?;
             Ok(found.map(|lease::TimeToLive { granted, remaining, keys, revision }| TimeToLive {
                 granted,
                 remaining,
@@ -177,7 +186,7 @@ impl Cluster for Backend {
     }
 
     fn leases(&self) -> Pending<'_, (Vec<LeaseId>, Revision)> {
-        Box::pin(async move { Ok(self.calls.leases().await?) })
+        Box::pin(async move { self.calls.leases().await.map_err(cluster_error) })
     }
 
     fn watches(&self) -> Box<dyn Watches> {
@@ -197,7 +206,7 @@ impl Cluster for Backend {
 impl Watches for Stream {
     fn add(&self, id: WatchId, options: WatchOptions) -> Pending<'static, Revision> {
         let control = self.0.clone();
-        Box::pin(async move { Ok(control.add(id, options).await?) })
+        Box::pin(async move { control.add(id, options).await.map_err(cluster_error) })
     }
 
     fn cancel(&self, id: WatchId) {
@@ -206,7 +215,7 @@ impl Watches for Stream {
 
     fn request_progress(&self) -> Pending<'static, ()> {
         let control = self.0.clone();
-        Box::pin(async move { Ok(control.request_progress().await?) })
+        Box::pin(async move { control.request_progress().await.map_err(cluster_error) })
     }
 
     fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Update>> {

@@ -3,6 +3,7 @@
 
 mod api;
 mod backend;
+mod cluster_error;
 mod listening;
 mod namespace;
 mod refusals;
