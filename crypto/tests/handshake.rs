@@ -135,7 +135,7 @@ async fn a_client_that_shows_a_members_key_but_signs_with_its_own_is_refused() {
 #[tokio::test]
 async fn a_server_that_shows_the_expected_key_but_signs_with_its_own_is_refused() {
     let (me, expected) = (key(2), key(1).public());
-    let provider = conclave_crypto::quic::tls::provider();
+    let provider = conclave_crypto::tls_provider::provider();
     let resolver = AlwaysResolvesServerRawPublicKeys::new(pretend(expected, &key(3)));
     let mut config = rustls::ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
@@ -302,7 +302,7 @@ fn pretend(shown: PublicKey, signer: &SecretKey) -> Arc<CertifiedKey> {
 
 /// A client that believes every server and shows any identity.
 fn hostile_client(identity: Option<Arc<CertifiedKey>>) -> quinn::ClientConfig {
-    client_with(conclave_crypto::quic::tls::provider(), identity)
+    client_with(conclave_crypto::tls_provider::provider(), identity)
 }
 
 fn client_with(
@@ -372,7 +372,7 @@ async fn a_server_exchanges_keys_by_x25519_alone_and_so_demands_no_slower_group(
     use rustls::crypto::ring::kx_group::{SECP384R1, X25519};
     let member = key(2).public();
     for (group, is_accepted) in [(X25519, true), (SECP384R1, false)] {
-        let mut provider = Arc::unwrap_or_clone(conclave_crypto::quic::tls::provider());
+        let mut provider = Arc::unwrap_or_clone(conclave_crypto::tls_provider::provider());
         provider.kx_groups = vec![group];
         let client = client_with(Arc::new(provider), Some(pretend(member, &key(2))));
         assert_eq!(attempt(&server(member), client).await.0.is_ok(), is_accepted);

@@ -96,7 +96,8 @@ impl SignedList {
         let Ok(authority) = Certificate::from_der(authority) else { return false };
         let fields = authority.tbs_certificate();
         let key = fields.subject_public_key_info().subject_public_key.raw_bytes();
-        let algorithms = provider().signature_verification_algorithms;
+        let algorithms =
+            conclave_crypto::tls_provider::provider().signature_verification_algorithms;
         fields.subject().to_string() == self.issuer
             && algorithms
                 .all
@@ -130,13 +131,4 @@ fn parse(list: &[u8]) -> der::Result<(SignedList, Vec<Vec<u8>>)> {
     let serial = |entry: Vec<AnyRef<'_>>| entry.first().ok_or_else(malformed)?.to_der();
     let entries = entries.decode_as::<Vec<Vec<AnyRef<'_>>>>()?.into_iter();
     Ok((list, entries.map(serial).collect::<der::Result<_>>()?))
-}
-
-/// The cryptography of TLS.
-#[expect(
-    deprecated,
-    reason = "ring has no post-quantum key exchange, but it is the one provider that deny.toml allows"
-)]
-pub(crate) fn provider() -> std::sync::Arc<rustls::crypto::CryptoProvider> {
-    std::sync::Arc::new(rustls::crypto::ring::default_provider())
 }

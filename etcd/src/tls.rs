@@ -1,5 +1,6 @@
 //! Mutual TLS with X.509 certificates, as etcd's clients expect it.
 
+use conclave_crypto::tls_provider::provider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
@@ -19,7 +20,7 @@ use x509_cert::ext::pkix::SubjectAltName;
 use x509_cert::ext::pkix::name::GeneralName;
 
 use crate::log::is_news;
-use crate::revocation::{ForeignRevocations, Revocations, provider};
+use crate::revocation::{ForeignRevocations, Revocations};
 
 /// The longest that a stranger holds a connection.
 const HANDSHAKE_TIME: Duration = Duration::from_secs(10);

@@ -1,7 +1,7 @@
 //! Checks a store's certificate against a file, which may have the store's authority or, as for curl, the store's own certificate.
 
 use conclave_config::archive::read_credentials;
-use conclave_crypto::quic::tls::provider;
+use conclave_crypto::tls_provider::provider;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{WebPkiServerVerifier, verify_server_name};
 use rustls::pki_types::pem::PemObject as _;

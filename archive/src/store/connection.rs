@@ -34,7 +34,7 @@ pub(super) struct Connector {
 impl Connector {
     pub(super) fn new(settings: &Settings, silence_max: Option<Duration>) -> Result<Self, String> {
         // It fails only if a provider is installed already.
-        let _ = Arc::unwrap_or_clone(conclave_crypto::quic::tls::provider()).install_default();
+        let _ = Arc::unwrap_or_clone(conclave_crypto::tls_provider::provider()).install_default();
         let mut builder = reqwest::Client::builder()
             .user_agent("conclave")
             .http1_only()

@@ -218,7 +218,7 @@ fn a_certificate_that_is_its_own_authority_counts_only_if_it_is_named_valid_and_
         let certificate = CertificateDer::from_pem_file(path(served)).unwrap();
         let key = PrivateKeyDer::from_pem_file(path("key")).unwrap();
         let tls =
-            rustls::ServerConfig::builder_with_provider(conclave_crypto::quic::tls::provider());
+            rustls::ServerConfig::builder_with_provider(conclave_crypto::tls_provider::provider());
         let tls = tls.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
         let tls = tls.with_single_cert(vec![certificate], key).unwrap();
         let server = Server::with_tls(Some(Arc::new(tls)), accept);

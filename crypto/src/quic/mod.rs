@@ -1,4 +1,4 @@
-//! What node and client share of QUIC. Only this module needs quinn, rustls and tokio.
+//! What node and client share of QUIC. Only this module needs quinn and tokio.
 //!
 //! [`tls`] uses the members' keys as TLS 1.3 identities, and [`TlsRefusal`] says what its alerts mean. [`framing`] has
 //! the hello and the frames, [`transport_limits`] the streams and bytes that a peer may use, and [`congestion`] the

@@ -42,6 +42,7 @@ use rustls::{
 
 use crate::keys::{PublicKey, SecretKey, VerifyingKey};
 use crate::quic::external_key::ExternalKey;
+use crate::tls_provider::x25519_provider;
 use crate::versions::WireProtocol;
 
 /// The server name to hand to `quinn::Endpoint::connect`. It is neither sent nor checked: a peer is its key.
@@ -320,25 +321,4 @@ fn verify_handshake(
         signed,
         &provider.signature_verification_algorithms,
     )
-}
-
-/// Every release has X25519, whose curve is also that of the members' keys. A server that knew P-384 too would demand it, which adds a
-/// round trip and makes a lone write a quarter slower.
-fn x25519_provider() -> Arc<CryptoProvider> {
-    let mut provider = Arc::unwrap_or_clone(provider());
-    provider.kx_groups.retain(|it| it.name() == rustls::NamedGroup::X25519);
-    Arc::new(provider)
-}
-
-/// The cryptography of TLS, with all key exchanges that other programs may need.
-#[must_use]
-#[expect(
-    deprecated,
-    reason = "ring has no post-quantum key exchange, but it is the one provider that deny.toml allows"
-)]
-pub fn provider() -> Arc<CryptoProvider> {
-    use rustls::crypto::ring::{default_provider, kx_group};
-    // The default begins with P-384, which adds milliseconds to a handshake, and a round trip if the other side begins with X25519.
-    let kx_groups = vec![kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1];
-    Arc::new(CryptoProvider { kx_groups, ..default_provider() })
 }

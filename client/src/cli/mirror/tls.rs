@@ -34,7 +34,7 @@ struct Verifier {
 }
 
 pub(super) fn configure(settings: &Settings) -> Result<ClientConfig, String> {
-    let provider = conclave_crypto::quic::tls::provider();
+    let provider = conclave_crypto::tls_provider::provider();
     let verifier = Verifier::new(settings, provider.signature_verification_algorithms)?;
     let (least, most) =
         (settings.get("ssl_min_protocol_version"), settings.get("ssl_max_protocol_version"));
