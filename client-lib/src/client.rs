@@ -33,7 +33,7 @@ use crate::error::{ClientError, LedgerWentBack};
 use crate::gathering::Gathering;
 use crate::range_counts::RangeCounts;
 use crate::renewal::WaitingRenewal;
-use crate::screening::{Policy, SampleMemory};
+use crate::screening::{InputPolicy, SampleMemory};
 use crate::seal_state::SealState;
 use crate::shared_home::SharedHome;
 use crate::text::DURATION_MAX;
@@ -66,7 +66,7 @@ pub struct Client {
     sealed_for: Option<Arc<Readers>>,
     /// The prefixes for plain values that the caller has added to those of the home.
     pub(crate) public_prefixes: Arc<[Vec<u8>]>,
-    pub(crate) policy: Policy,
+    pub(crate) policy: InputPolicy,
 }
 
 #[derive(Debug)]
@@ -275,7 +275,7 @@ impl Client {
             keeps_envelopes,
             sealed_for: None,
             public_prefixes: Arc::default(),
-            policy: Policy::default(),
+            policy: InputPolicy::default(),
         })
     }
 

@@ -21,27 +21,27 @@
 
 mod asking;
 mod block;
+mod children;
 mod endorsing;
 mod evidence;
 mod headers;
 mod history;
-mod keys;
 mod moments;
 mod observers;
 mod past;
 pub(crate) mod receipts;
-mod state;
+mod state_proofs;
 
 pub use block::{Block, BlockRequest, Signer};
+pub use children::{Child, Children};
 pub use conclave_consensus::clients::client::header_claims::Mark;
 pub use conclave_consensus::execution::past::Moment;
 pub use conclave_consensus::execution::past::{Page as PastPage, Selection};
 pub use endorsing::{Comparison, Endorsement};
 pub use history::{Change, EarlierLives, Gap, History, HistoryCursor, HistoryOptions};
-pub use keys::{Child, Children};
 pub use moments::Located;
 pub use receipts::{FetchedReceipt, ReceiptVersion};
-pub use state::Unanchored;
+pub use state_proofs::Unanchored;
 
 use crate::own_replicas;
 use conclave_config::ConfigError;

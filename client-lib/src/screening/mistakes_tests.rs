@@ -14,9 +14,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::declaration::Declaration;
 use super::inspection::Inspection;
-use super::memory::Samples;
+use super::sample_memory::Samples;
 use super::splicing::splice;
-use super::trial::{self, Fault, Parser};
+use super::trial::{self, Parser, TrialFault};
 use super::wrap::fields_named;
 use crate::error::ClientError;
 
@@ -292,13 +292,13 @@ fn samples() -> Samples {
 }
 
 /// Screens an input as a client does. Returns the copies that the replicas see, and why the input itself is withheld.
-fn screen(samples: &mut Samples, input: Input, json: &str) -> (Vec<String>, Option<Fault>) {
+fn screen(samples: &mut Samples, input: Input, json: &str) -> (Vec<String>, Option<TrialFault>) {
     if samples.cover(input, json) {
         return (Vec::new(), None);
     }
     let inspection = Inspection::of(&samples.declaration, input, json);
     if !inspection.exposed.is_empty() || !inspection.is_json() {
-        return (Vec::new(), Some(Fault::Untried));
+        return (Vec::new(), Some(TrialFault::Untried));
     }
     let replicas = Replicas { input, seen: Mutex::default() };
     let tried = trial::run(samples, (input, json), &replicas).now_or_never().unwrap().unwrap();
@@ -436,7 +436,7 @@ fn nothing_passes_a_parser_that_cannot_be_run() {
     let samples = samples();
     let tried =
         trial::run(&samples, (Input::Call, r#"{"offer":{"net":1}}"#), &Silent).now_or_never();
-    assert_eq!(tried.unwrap().unwrap().err(), Some(Fault::Untried));
+    assert_eq!(tried.unwrap().unwrap().err(), Some(TrialFault::Untried));
 }
 
 #[test]

@@ -5,10 +5,10 @@
 
 mod declaration;
 mod inspection;
-mod memory;
 #[cfg(test)]
 mod mistakes_tests;
 mod policy;
+mod sample_memory;
 mod shape;
 mod splicing;
 pub(crate) mod trial;
@@ -16,9 +16,9 @@ mod wrap;
 
 pub use declaration::Declaration;
 pub(crate) use inspection::{Exposed, Inspection, is_plain};
-pub(crate) use memory::{SampleMemory, Samples};
-pub(crate) use policy::Policy;
+pub(crate) use policy::InputPolicy;
 pub use policy::{Demand, check_unopened};
+pub(crate) use sample_memory::{SampleMemory, Samples};
 pub(crate) use splicing::splice;
 pub(crate) use wrap::fields_named;
 pub use wrap::{Wrap, has_field, wrap_name};

@@ -9,7 +9,7 @@ use crate::error::ClientError;
 
 /// How a client treats the inputs of applications.
 #[derive(Clone, Debug)]
-pub(crate) struct Policy {
+pub(crate) struct InputPolicy {
     pub(crate) wrap: Option<Arc<Wrap>>,
     /// Whether the caller has said that its inputs hold no secret.
     pub(crate) is_public: bool,
@@ -30,7 +30,7 @@ pub enum Demand {
     UndeclaredCalls,
 }
 
-impl Default for Policy {
+impl Default for InputPolicy {
     fn default() -> Self {
         let remedy = |field: &str| format!("wrap {field:?} with `Client::with_wrap`");
         Self { wrap: None, is_public: false, demand: Demand::Calls, remedy }

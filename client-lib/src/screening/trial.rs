@@ -7,7 +7,7 @@ use futures_util::future::try_join_all;
 use std::collections::BTreeSet;
 
 use super::inspection::{Dummies, Inspection, shown_path};
-use super::memory::Samples;
+use super::sample_memory::Samples;
 use super::shape::Shape;
 use crate::error::ClientError;
 
@@ -47,7 +47,7 @@ pub(crate) trait Parser: Sync {
 
 /// The reason why an input must not be sent.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Fault {
+pub(crate) enum TrialFault {
     /// The parser refuses the copy with these words.
     Malformed(String),
     /// The parser would skip the field with this path.
@@ -68,7 +68,7 @@ pub(crate) async fn run(
     samples: &Samples,
     (input, json): (Input, &str),
     parser: &impl Parser,
-) -> Result<Result<Passed, Fault>, ClientError> {
+) -> Result<Result<Passed, TrialFault>, ClientError> {
     let shape = |names: &BTreeSet<String>, are_formatted| {
         Inspection::with(&samples.declaration, input, json, Dummies { names, are_formatted }).shape
     };
@@ -79,7 +79,7 @@ pub(crate) async fn run(
         let Some(words) = parser.objection(tried.json()).await? else {
             let trial = Trial { copy: &tried, root: samples.declaration.root(input), parser };
             let passed = shape(&names, false).map(|it| Passed { shape: it.digest(input), names });
-            return Ok(trial.fault().await?.map_or(passed.ok_or(Fault::Untried), Err));
+            return Ok(trial.fault().await?.map_or(passed.ok_or(TrialFault::Untried), Err));
         };
         names.extend(listed_names(&words));
         copy = shape(&names, are_formatted);
@@ -88,10 +88,10 @@ pub(crate) async fn run(
             copy = shape(&names, are_formatted);
         }
         if copy.as_ref() == Some(&tried) {
-            return Ok(Err(Fault::Malformed(words)));
+            return Ok(Err(TrialFault::Malformed(words)));
         }
     }
-    Ok(Err(Fault::Untried))
+    Ok(Err(TrialFault::Untried))
 }
 
 /// The variants or fields that the parser says it expects. serde puts each in backquotes.
@@ -116,18 +116,18 @@ struct Trial<'a, P> {
 }
 
 impl<P: Parser> Trial<'_, P> {
-    async fn fault(&self) -> Result<Option<Fault>, ClientError> {
+    async fn fault(&self) -> Result<Option<TrialFault>, ClientError> {
         let objects = self.copy.objects(OBJECTS_MAX);
         if objects.len() > OBJECTS_MAX {
-            return Ok(Some(Fault::Untried));
+            return Ok(Some(TrialFault::Untried));
         }
         // Replicas are silent both if the parser accepts and if they cannot run it. A copy without its end tells the two apart.
         let mut cut = self.copy.json();
         cut.pop();
         let ignored = try_join_all(objects.iter().map(|(path, it)| self.ignored_field(path, it)));
         let (control, ignored) = tokio::try_join!(self.parser.objection(cut), ignored)?;
-        let ignored = ignored.into_iter().flatten().next().map(Fault::Ignored);
-        Ok(if control.is_none() { Some(Fault::Untried) } else { ignored })
+        let ignored = ignored.into_iter().flatten().next().map(TrialFault::Ignored);
+        Ok(if control.is_none() { Some(TrialFault::Untried) } else { ignored })
     }
 
     /// The path of a field of this object that the parser skips.

@@ -138,9 +138,10 @@ impl Client {
         let facts = proof.verify(self.genesis(), &[]).map_err(ClientError::unreadable)?;
         let shown = |key| {
             let found = InputDisclosure::envelopes_with_paths(&proof, &facts, key);
-            found.into_iter().map(move |(path, envelope)| Shown { key, path, envelope })
+            found.into_iter().map(move |(path, envelope)| ShownEnvelope { key, path, envelope })
         };
-        let Shown { key, envelope, .. } = choose(shown(key).chain(shown(b"")).collect(), is_meant)?;
+        let ShownEnvelope { key, envelope, .. } =
+            choose(shown(key).chain(shown(b"")).collect(), is_meant)?;
         let opening = self.open_wrapped(&envelope).await?.ok_or_else(|| {
             ClientError::Invalid(format!(
                 "this home cannot decrypt the envelope for {}; it is for other recipients, this home has no key from `conclave sealed key`, or it was altered",
@@ -224,7 +225,7 @@ impl Client {
 
 /// An envelope that a proof shows.
 #[derive(Clone)]
-struct Shown<'a> {
+struct ShownEnvelope<'a> {
     /// The key whose value holds it; empty for the input of the call.
     key: &'a [u8],
     path: String,
@@ -233,11 +234,13 @@ struct Shown<'a> {
 
 /// The one envelope that is meant. Of several with the same labels, that in the call's input is meant, if the input has only one.
 fn choose(
-    all: Vec<Shown<'_>>,
+    all: Vec<ShownEnvelope<'_>>,
     is_meant: impl Fn(&str, &Wrapped) -> bool,
-) -> Result<Shown<'_>, ClientError> {
+) -> Result<ShownEnvelope<'_>, ClientError> {
     let meant = Vec::from_iter(all.iter().filter(|it| is_meant(&it.path, &it.envelope)));
-    let labels = |Shown { envelope, .. }: &Shown<'_>| (envelope.by.clone(), envelope.about.clone());
+    let labels = |ShownEnvelope { envelope, .. }: &ShownEnvelope<'_>| {
+        (envelope.by.clone(), envelope.about.clone())
+    };
     let why = match meant[..] {
         _ if all.is_empty() => {
             let why = "this is not a sealed value, so there is nothing to disclose; its receipt or proof shows all";
@@ -252,15 +255,15 @@ fn choose(
         [first, ..] if meant.iter().all(|it| it.envelope == first.envelope) => {
             return Ok(first.clone());
         }
-        [.., Shown { key: [_, ..], .. }, last @ Shown { key: [], .. }]
+        [.., ShownEnvelope { key: [_, ..], .. }, last @ ShownEnvelope { key: [], .. }]
             if meant.iter().all(|it| labels(it) == labels(last)) =>
         {
             return Ok(last.clone());
         }
         _ => "a disclosure opens one envelope, and there are several",
     };
-    let options = |it: &Shown<'_>| {
-        let is_twin = |other: &Shown<'_>| {
+    let options = |it: &ShownEnvelope<'_>| {
+        let is_twin = |other: &ShownEnvelope<'_>| {
             other.key == it.key && other.envelope != it.envelope && labels(other) == labels(it)
         };
         if all.iter().any(is_twin) {

@@ -26,15 +26,15 @@
 //! # }
 //! ```
 
-mod fetching;
+mod decrypting;
+mod encrypting;
 mod handing_out;
 mod inputs;
+mod keyring_reads;
 mod owner;
 mod permission;
-mod public;
-mod reading;
+mod public_prefixes;
 mod recipients;
-mod writing;
 
 pub use conclave_consensus::clients::sealing::Draft;
 pub use conclave_consensus::clients::sealing::inputs::Wrapped;

@@ -16,7 +16,7 @@
 //!
 //! `docs/internals/secret-fields.md` has the rules and their reasons.
 
-mod fetching;
+mod sample_reads;
 mod withholding;
 mod wrapping;
 

@@ -7,11 +7,11 @@ use conclave_consensus::clients::sealing::inputs::envelopes_in;
 use conclave_consensus::execution::applications::{Advice, Failure, Inquiry};
 use std::time::Instant;
 
-use super::fetching::{Found, Listed};
+use super::sample_reads::{ApplicationList, ApplicationSamples};
 use crate::applications::ApplicationError;
 use crate::client::Client;
 use crate::error::ClientError;
-use crate::screening::trial::{self, Fault, Parser};
+use crate::screening::trial::{self, Parser, TrialFault};
 use crate::screening::{Demand, Exposed, Inspection, Samples, check_unopened, wrap_name};
 use crate::text::printable_start;
 
@@ -25,7 +25,7 @@ const LAST_RESORT: &str = "--public-input (in a URL, public_input=true) would pu
 
 /// An application's parser on the replicas.
 struct RemoteParser<'a> {
-    listed: &'a Listed<'a>,
+    listed: &'a ApplicationList<'a>,
     application: &'a str,
     input: Input,
 }
@@ -100,27 +100,35 @@ impl Client {
         Box::pin(async {
             let consistency =
                 if input == Input::Call { Consistency::Linearizable } else { self.consistency() };
-            let mut listed = Listed::read(self, consistency, called).await?;
+            let mut listed = ApplicationList::read(self, consistency, called).await?;
             // A lagging replica must not hide an application, or an upgrade that is announced.
             let may_lag = listed.version_of(application).is_none_or(|it| Some(it) < version);
             if may_lag && consistency == Consistency::Stale && !self.observes() {
-                listed = Listed::read(self, Consistency::Linearizable, called).await?;
+                listed = ApplicationList::read(self, Consistency::Linearizable, called).await?;
             }
             let parser = RemoteParser { listed: &listed, application, input };
             if lacks_envelope {
                 return Ok(self.require_public(&parser, json).await?);
             }
             match listed.find(application).await? {
-                Found::Running(samples) => match self.objection(&samples, &parser, json).await? {
-                    Some(why) => {
-                        Err(ApplicationError::withheld(Failure::Malformed, why.to_string()))
+                ApplicationSamples::Running(samples) => {
+                    match self.objection(&samples, &parser, json).await? {
+                        Some(why) => {
+                            Err(ApplicationError::withheld(Failure::Malformed, why.to_string()))
+                        }
+                        None => Ok(()),
                     }
-                    None => Ok(()),
-                },
-                Found::Suspended(Some(samples)) if self.lets_pass(&samples, input, json) => Ok(()),
-                Found::Suspended(_) => Err(unsent(Failure::Suspended)),
-                Found::Unknown if listed.may_have_secrets().await? => Err(unsent(Failure::Unknown)),
-                Found::Unknown => Ok(()),
+                }
+                ApplicationSamples::Suspended(Some(samples))
+                    if self.lets_pass(&samples, input, json) =>
+                {
+                    Ok(())
+                }
+                ApplicationSamples::Suspended(_) => Err(unsent(Failure::Suspended)),
+                ApplicationSamples::Unknown if listed.may_have_secrets().await? => {
+                    Err(unsent(Failure::Unknown))
+                }
+                ApplicationSamples::Unknown => Ok(()),
             }
         })
         .await
@@ -151,7 +159,7 @@ impl Client {
         parser: &RemoteParser<'_>,
         json: &str,
     ) -> Result<(), ClientError> {
-        let (Found::Running(samples) | Found::Suspended(Some(samples))) =
+        let (ApplicationSamples::Running(samples) | ApplicationSamples::Suspended(Some(samples))) =
             parser.listed.find(parser.application).await?
         else {
             return Err(Withheld::Unwrapped.into());
@@ -201,18 +209,18 @@ impl Client {
         }
     }
 
-    fn words_of_fault(&self, fault: &Fault, secret: Option<&str>, json: &str) -> String {
+    fn words_of_fault(&self, fault: &TrialFault, secret: Option<&str>, json: &str) -> String {
         let cause = match fault {
             _ if json.trim_start().starts_with("\"{") => {
                 return "the input is JSON inside a string, and may hold a secret; encode it only once".to_owned();
             }
-            Fault::Untried => {
+            TrialFault::Untried => {
                 return format!(
                     "the replicas could not check that the application reads all of the input; {LAST_RESORT}"
                 );
             }
-            Fault::Ignored(path) => format!("the application would ignore {path}"),
-            Fault::Malformed(words) => {
+            TrialFault::Ignored(path) => format!("the application would ignore {path}"),
+            TrialFault::Malformed(words) => {
                 // The line and column refer to the copy, and would mislead.
                 let words = words.rsplit_once(" at line ").map_or(&words[..], |(words, _)| words);
                 let words = printable_start(words, EXPLANATION_CHARACTERS_MAX);

@@ -19,8 +19,8 @@ use crate::screening::{Declaration, Samples};
 const ATTEMPTS_MAX: usize = 10;
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
-/// The state of an application.
-pub(super) enum Found {
+/// The samples of an application, by its state.
+pub(super) enum ApplicationSamples {
     Running(Arc<Samples>),
     /// It shows no samples, so these are remembered ones of the same version.
     Suspended(Option<Arc<Samples>>),
@@ -29,7 +29,7 @@ pub(super) enum Found {
 }
 
 /// The cluster's applications as one call has read them, and its further reads about them.
-pub(super) struct Listed<'c> {
+pub(super) struct ApplicationList<'c> {
     client: &'c Client,
     deployments: Deployments,
     /// The height of that read. Replies from below it may be those of an earlier version.
@@ -53,17 +53,17 @@ impl Client {
         &self,
         application: &str,
     ) -> Result<Option<Declaration>, ClientError> {
-        let listed = Listed::read(self, self.consistency(), Instant::now()).await?;
+        let listed = ApplicationList::read(self, self.consistency(), Instant::now()).await?;
         let of = |it: Arc<Samples>| Declaration::of_samples(&it.file.calls, &it.file.queries);
         Ok(match listed.find(application).await? {
-            Found::Running(samples) => Some(of(samples)),
-            Found::Suspended(samples) => samples.map(of),
-            Found::Unknown => Some(Declaration::default()),
+            ApplicationSamples::Running(samples) => Some(of(samples)),
+            ApplicationSamples::Suspended(samples) => samples.map(of),
+            ApplicationSamples::Unknown => Some(Declaration::default()),
         })
     }
 }
 
-impl<'c> Listed<'c> {
+impl<'c> ApplicationList<'c> {
     pub(super) async fn read(
         client: &'c Client,
         consistency: Consistency,
@@ -89,8 +89,10 @@ impl<'c> Listed<'c> {
     }
 
     /// Finds an application's samples. It reads and remembers them, unless the home has those of the listed version.
-    pub(super) async fn find(&self, application: &str) -> Result<Found, ClientError> {
-        let Some(version) = self.version_of(application) else { return Ok(Found::Unknown) };
+    pub(super) async fn find(&self, application: &str) -> Result<ApplicationSamples, ClientError> {
+        let Some(version) = self.version_of(application) else {
+            return Ok(ApplicationSamples::Unknown);
+        };
         let memory = self.client.sample_memory();
         let digest = self.client.announced_seals(|it| {
             let announced =
@@ -104,17 +106,17 @@ impl<'c> Listed<'c> {
         };
         let known = memory.get(application).filter(|it| is_current(&it.file));
         if self.deployments.0[application].suspended {
-            return Ok(Found::Suspended(known));
+            return Ok(ApplicationSamples::Suspended(known));
         }
         if let Some(known) = known {
-            return Ok(Found::Running(known));
+            return Ok(ApplicationSamples::Running(known));
         }
         let mut forms = self.forms(application).await?;
         if forms.is_none() {
             // It has no samples only if it shows none both before and after a read that finds it running.
             let again = Self::read(self.client, self.consistency, self.called).await?;
             if again.deployments.0.get(application).is_none_or(|it| it.suspended) {
-                return Ok(Found::Suspended(None));
+                return Ok(ApplicationSamples::Suspended(None));
             }
             forms = again.forms(application).await?;
         }
@@ -122,17 +124,19 @@ impl<'c> Listed<'c> {
             (forms.unwrap_or_default(), self.client.cluster());
         let (shapes, names) = (BTreeSet::new(), BTreeSet::new());
         let file = SamplesFile { cluster, version, digest, calls, queries, shapes, names };
-        Ok(Found::Running(memory.remember(application, file)))
+        Ok(ApplicationSamples::Running(memory.remember(application, file)))
     }
 
     /// Whether any application has secret fields, or hides its samples because it is suspended.
     pub(super) async fn may_have_secrets(&self) -> Result<bool, ClientError> {
         for name in self.deployments.0.keys() {
             match self.find(name).await? {
-                Found::Running(it) | Found::Suspended(Some(it))
+                ApplicationSamples::Running(it) | ApplicationSamples::Suspended(Some(it))
                     if !it.declaration.has_secrets() => {}
-                Found::Unknown => {}
-                Found::Running(_) | Found::Suspended(_) => return Ok(true),
+                ApplicationSamples::Unknown => {}
+                ApplicationSamples::Running(_) | ApplicationSamples::Suspended(_) => {
+                    return Ok(true);
+                }
             }
         }
         Ok(false)
