@@ -4,9 +4,6 @@ use conclave_application::declaration::Place;
 use conclave_application::{Forms, Input};
 use std::collections::BTreeSet;
 
-use super::inspection::Inspection;
-use super::splicing::splice;
-
 /// The secret fields of an application's calls and queries. A field is secret if every sample that has it shows an envelope there.
 #[derive(Debug, Default)]
 pub struct Declaration {
@@ -67,24 +64,6 @@ impl Declaration {
             );
         }
         found
-    }
-
-    /// A sample for people, with the text `"secret"` in each secret field, and the paths of those fields. An envelope in its place
-    /// would invite them to type their secret into it.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn shown(&self, input: Input, sample: &str) -> (String, BTreeSet<&str>) {
-        let secrets = Inspection::of(self, input, sample).exposed;
-        let fields = secrets.iter().filter_map(|it| it.secret).collect();
-        let placeholders = secrets.iter();
-        (splice(sample, placeholders.map(|it| (it.value, "\"secret\"".into())).collect()), fields)
-    }
-
-    /// The path of an envelope in this input whose plain value the client would not withhold.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn undeclared_in(&self, input: Input, json: &str) -> Option<String> {
-        Inspection::of(self, input, json).undeclared
     }
 
     pub(super) fn root(&self, input: Input) -> Option<&Place> {

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 use super::declaration::Declaration;
 use super::shape::Shape;
-use super::splicing::DEPTH_MAX;
+use super::splicing::{DEPTH_MAX, splice};
 use crate::text::printable_start;
 
 /// The digits of an envelope up to the end of its commitment. Every real one has more.
@@ -73,6 +73,26 @@ struct Walk<'d, 'a, 'n> {
     dummies: Dummies<'n>,
     path: Vec<String>,
     found: Inspection<'d, 'a>,
+}
+
+impl Declaration {
+    /// A sample for people, with the text `"secret"` in each secret field, and the paths of those fields. An envelope in its place
+    /// would invite them to type their secret into it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn shown(&self, input: Input, sample: &str) -> (String, BTreeSet<&str>) {
+        let secrets = Inspection::of(self, input, sample).exposed;
+        let fields = secrets.iter().filter_map(|it| it.secret).collect();
+        let placeholders = secrets.iter();
+        (splice(sample, placeholders.map(|it| (it.value, "\"secret\"".into())).collect()), fields)
+    }
+
+    /// The path of an envelope in this input whose plain value the client would not withhold.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn undeclared_in(&self, input: Input, json: &str) -> Option<String> {
+        Inspection::of(self, input, json).undeclared
+    }
 }
 
 impl<'d, 'a> Inspection<'d, 'a> {

@@ -11,7 +11,6 @@ use std::sync::{Arc, OnceLock};
 
 use super::declaration::Declaration;
 use super::inspection::{Dummies, Inspection};
-use super::trial::Passed;
 use crate::shared_home::SharedHome;
 
 /// With more shapes or names for one application, the client forgets them, and asks again.
@@ -26,6 +25,13 @@ pub(crate) struct Samples {
     pub(super) names: BTreeSet<String>,
     /// The shapes of the samples, and those that have passed.
     shapes: OnceLock<BTreeSet<Digest>>,
+}
+
+/// What a client remembers of an input that has passed its trial.
+#[derive(Debug)]
+pub(crate) struct Passed {
+    pub(super) shape: Digest,
+    pub(super) names: BTreeSet<String>,
 }
 
 /// Shared by all clones of a client. It has only applications that are deployed.

@@ -2,12 +2,11 @@
 
 use conclave_application::Input;
 use conclave_application::declaration::Place;
-use conclave_crypto::Digest;
 use futures_util::future::try_join_all;
 use std::collections::BTreeSet;
 
 use super::inspection::{Dummies, Inspection, shown_path};
-use super::sample_memory::Samples;
+use super::sample_memory::{Passed, Samples};
 use super::shape::Shape;
 use crate::error::ClientError;
 
@@ -54,13 +53,6 @@ pub(crate) enum TrialFault {
     Ignored(String),
     /// The parser cannot be run on the copy, or the input needs too many questions.
     Untried,
-}
-
-/// What a client remembers of an input that has passed.
-#[derive(Debug)]
-pub(crate) struct Passed {
-    pub(super) shape: Digest,
-    pub(super) names: BTreeSet<String>,
 }
 
 /// Tries an input that is JSON, and has no exposed value.
