@@ -64,18 +64,6 @@ impl Client {
         Ok(HandedOut { files, disputed: self.hand_on_trust(home, entry).await? })
     }
 
-    /// As [`Self::hand_out`], and returns only the key files.
-    ///
-    /// # Errors
-    /// As [`Self::hand_out`].
-    pub async fn hand_out_keys(
-        &self,
-        home: &Path,
-        passphrase: Option<&Passphrase>,
-    ) -> Result<Vec<PathBuf>, GovernError> {
-        Ok(self.hand_out(home, passphrase).await?.files)
-    }
-
     /// The present key, and each earlier one that can read anything, by their numbers.
     async fn all_keys(
         &self,

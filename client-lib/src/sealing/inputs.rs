@@ -112,24 +112,11 @@ impl Client {
     }
 
     /// Adds the plaintext of one sealed input to a proof: the only envelope that `is_meant` in the value of this key, or else in
-    /// the input of the proven call.
+    /// the input of the proven call. `is_meant` also gets the path of the envelope's field, such as `bids.0.rate`.
     ///
     /// # Errors
     /// If no envelope or more than one is meant, or this client cannot decrypt it.
     pub async fn disclose_input(
-        &self,
-        proof: AnyReceipt,
-        key: &[u8],
-        is_meant: impl Fn(&Wrapped) -> bool,
-    ) -> Result<InputDisclosure, ClientError> {
-        self.disclose_input_at(proof, key, |_, envelope| is_meant(envelope)).await
-    }
-
-    /// As [`Self::disclose_input`], and also shows `is_meant` the path of the envelope's field, such as `bids.0.rate`.
-    ///
-    /// # Errors
-    /// As [`Self::disclose_input`].
-    pub async fn disclose_input_at(
         &self,
         proof: AnyReceipt,
         key: &[u8],

@@ -36,7 +36,7 @@ impl Labels {
             let is_meant = |path: &str, it: &Wrapped| {
                 fits(&self.by, &it.by) && fits(&self.about, &it.about) && fits(&self.field, path)
             };
-            let input = client.disclose_input_at(proof, key, is_meant).await?;
+            let input = client.disclose_input(proof, key, is_meant).await?;
             let place =
                 if input.key.is_empty() { "the call that wrote this key" } else { "this value" };
             note(&format!(
