@@ -1,6 +1,13 @@
 //! Asks one replica or all of them, and keeps track of those that gave no usable reply.
 
+use super::{Author, BrowseError, Browser, Mark, Suspect};
+use crate::client::Client;
+use crate::connection::Down;
+use crate::driver::{AnyQuery, AnyReply, Browse, NotAsked};
+use crate::error::ClientError;
+use crate::text::printable_start;
 use conclave_config::Attribution;
+use conclave_consensus::clients::client::browser_core::NoReply;
 use conclave_consensus::clients::frames::browse_wire::{ITEMS_MAX, Query, Reply, Unavailable};
 use conclave_consensus::clients::frames::past_wire;
 use conclave_consensus::clients::receipt::fits_client;
@@ -8,21 +15,14 @@ use conclave_consensus::common::membership::{ClientEntry, Member, Role};
 use conclave_consensus::common::message::SignedRequest;
 use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::rules::Rules;
-use conclave_consensus::common::types::{ClientId, Sequence};
+use conclave_consensus::common::types::ClientId;
 use conclave_consensus::common::wire;
-use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
+use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::{Author, BrowseError, Browser, Mark, Suspect};
-use crate::client::Client;
-use crate::connection::Down;
-use crate::driver::{AnyQuery, AnyReply, Browse, NotAsked};
-use crate::error::ClientError;
-use crate::text::printable_start;
 
 /// The wait before a query is tried again while the first connection is being made.
 const CONNECTING: Duration = Duration::from_millis(2);
@@ -37,53 +37,6 @@ const POLL: Duration = Duration::from_millis(50);
 /// The characters that are kept of an organization's name, which a faulty replica may choose freely.
 const NAME_MAX: usize = 200;
 
-/// The reason why a replica gave no usable reply. Its text follows the words "replica N".
-#[derive(Clone, Debug)]
-pub(super) enum NoReply {
-    Down(Down),
-    Silent,
-    OlderRelease,
-    Unavailable(Unavailable),
-    /// Its index of the past ends at this block, and is paused or not.
-    Indexing(Sequence, bool),
-    /// Its checkpoint is forged, or of members that are not proven yet.
-    Unproven,
-    /// The reply is wrong, as this text says.
-    Wrong(String),
-}
-
-impl NoReply {
-    /// The reply is of another kind than the query.
-    pub(super) fn unfitting() -> Self {
-        Self::Wrong("sent a reply that does not fit the query".to_owned())
-    }
-
-    /// Whether it may help to ask this replica again a little later.
-    pub(super) fn may_pass(&self) -> bool {
-        !matches!(
-            self,
-            Self::OlderRelease | Self::Unavailable(Unavailable::Pruned(_) | Unavailable::Refused)
-        )
-    }
-}
-
-impl fmt::Display for NoReply {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Down(_) => f.write_str("cannot be reached"),
-            Self::Silent => f.write_str("did not reply in time"),
-            Self::OlderRelease => f.write_str("runs an older release"),
-            Self::Unavailable(why) => why.fmt(f),
-            Self::Indexing(through, false) => write!(f, "has indexed only {through} blocks so far"),
-            Self::Indexing(through, true) => {
-                write!(f, "has indexed only {through} blocks, since its disk is nearly full")
-            }
-            Self::Unproven => f.write_str("sent a checkpoint that cannot be verified"),
-            Self::Wrong(fault) => f.write_str(fault),
-        }
-    }
-}
-
 /// The replies of all replicas to one query, as they arrive. Dropping it stops the wait.
 pub(super) type Replies = JoinSet<(Member, Result<Reply, NoReply>)>;
 
@@ -95,7 +48,7 @@ impl Browser {
 
     /// Asks all replicas at once.
     pub(super) fn ask_all(&self, query: &Query) -> Replies {
-        self.ask_each(self.replicas.clone(), query)
+        self.ask_each(self.core.replicas.clone(), query)
     }
 
     /// Asks these replicas at once.
@@ -128,7 +81,7 @@ impl Browser {
         {
             match reply {
                 Ok(reply) => {
-                    self.failures.remove(&replica.id);
+                    self.core.failures.remove(&replica.id);
                     return Some((replica, reply));
                 }
                 Err(why) => self.pass_over(&replica, why),
@@ -137,43 +90,19 @@ impl Browser {
         None
     }
 
-    /// The reply on which f+1 replicas agree, or else the unconfirmed reply of one replica. If the client has own replicas, one
-    /// of them must have given the reply in either case.
+    /// Asks all voters, and returns the reply on which they agree, or else the unconfirmed reply of one.
     pub(super) async fn agreed(&mut self, query: &Query) -> Option<(Reply, Mark)> {
         let (mut replies, mut heard) = (self.ask_each(self.voters(), query), Vec::new());
-        while let Some((replica, reply)) = self.next(&mut replies).await {
-            heard.push((replica, reply.clone()));
-            let same = heard.iter().filter(|(_, other)| *other == reply);
-            if let Some(mark) = self.agreement(same.map(|(replica, _)| replica)) {
-                return Some((reply, mark));
+        while let Some(reply) = self.next(&mut replies).await {
+            heard.push(reply);
+            if let Some(agreed) = self.core.agreed(&heard, false) {
+                return Some(agreed);
             }
         }
-        let single = heard.into_iter().find(|(replica, _)| self.takes_word_of(replica));
-        single.map(|(_, reply)| (reply, Mark::Reported))
+        self.core.agreed(&heard, true)
     }
 
-    /// Whether this is one of the client's own replicas, or the client demands none.
-    pub(super) fn takes_word_of(&self, replica: &Member) -> bool {
-        self.chain.own_replicas().is_empty() || self.is_own(replica)
-    }
-
-    pub(super) fn is_own(&self, replica: &Member) -> bool {
-        self.chain.own_replicas().contains(&replica.key)
-    }
-
-    /// The mark of a fact that these distinct replicas state. `None` unless they include a correct voter and, if the client has
-    /// own replicas, one of those. Observers do not count.
-    pub(super) fn agreement<'a>(&self, of: impl Iterator<Item = &'a Member>) -> Option<Mark> {
-        let members = self.chain.members();
-        if !self.replicas_may_lie() {
-            return (of.count() > 0).then_some(Mark::Reported);
-        }
-        let voters = Vec::from_iter(of.filter(|it| members.contains(it)).map(|it| it.id));
-        let are_enough = voters.len() >= members.sizes().f_plus_one();
-        (are_enough && members.own().are_met_by(voters)).then_some(Mark::Agreed)
-    }
-
-    /// Notes why a replica was of no use, and asks it last from now on.
+    /// Asks a replica last from now on, and names it as a suspect if it lied.
     pub(super) fn pass_over(&mut self, replica: &Member, why: NoReply) {
         if let NoReply::Wrong(fault) = &why
             && self.suspects.iter().all(|suspect| suspect.member.id != replica.id)
@@ -181,37 +110,32 @@ impl Browser {
             let name = Attribution::of(replica, self.client.genesis()).to_string();
             self.suspects.push(Suspect { member: replica.clone(), fault: fault.clone(), name });
         }
-        self.failures.insert(replica.id, why);
-        self.replicas.sort_by_key(|other| other.id == replica.id);
+        self.core.pass_over(replica, why);
     }
 
     /// The error after no replica gave a usable reply. `what` is the object of "cannot fetch".
     pub(super) fn unavailable(&self, what: &str) -> BrowseError {
-        let message = format!("cannot fetch {what}: {}", self.reasons());
-        if self.is_hopeless() {
-            BrowseError::NotFound(message)
-        } else {
-            BrowseError::Unavailable(message)
-        }
+        self.failure(format!("cannot fetch {what}: {}", self.core.reasons()))
     }
 
-    /// Whether waiting or asking again does not help with any of the replicas that failed.
-    pub(super) fn is_hopeless(&self) -> bool {
-        // A gap is never filled once the others have pruned its blocks.
-        let is_gap = |why: &&NoReply| matches!(why, NoReply::Unavailable(Unavailable::Missing(_)));
-        let mut others = self.failures.values().filter(|why| !is_gap(why)).peekable();
-        !self.may_miss_observers && others.peek().is_some() && !others.any(NoReply::may_pass)
+    /// The error with this text, whose kind says whether asking again may help.
+    pub(super) fn failure(&self, text: String) -> BrowseError {
+        if self.core.is_hopeless() {
+            BrowseError::NotFound(text)
+        } else {
+            BrowseError::Unavailable(text)
+        }
     }
 
     /// The error after no replica replied at all.
     pub(super) fn unreachable(&self) -> BrowseError {
-        let failures = self.failures.values();
+        let failures = self.core.failures.values();
         if failures.clone().any(|why| matches!(why, NoReply::OlderRelease)) {
             return BrowseError::OlderRelease;
         }
         let rejections = failures.filter_map(|why| {
-            let NoReply::Down(Down::Rejected { reason, cause }) = why else { return None };
-            Some((reason.clone(), cause.is_foreign()))
+            let NoReply::Down(rejection) = why else { return None };
+            rejection.clone()
         });
         // A known replica's refusal says more than an unknown key, which may only have been rotated.
         let rejection = rejections.min_by_key(|(_, foreign)| *foreign).map(|(reason, foreign)| {
@@ -223,27 +147,6 @@ impl Browser {
             "cannot reach any replica; `conclave doctor` says why"
         };
         rejection.unwrap_or_else(|| BrowseError::Unavailable(none.to_owned()))
-    }
-
-    /// Says for each replica why it was of no use.
-    pub(super) fn reasons(&self) -> String {
-        let mut own = self.chain.members().own().ids().iter();
-        if let Some((id, why)) = own.find_map(|id| self.failures.get_key_value(id)) {
-            return format!(
-                "your own replica {id} {why}, and this home accepts nothing without it"
-            );
-        }
-        let mut by_reason: BTreeMap<String, Vec<String>> = BTreeMap::new();
-        for (id, why) in &self.failures {
-            by_reason.entry(why.to_string()).or_default().push(id.to_string());
-        }
-        let clauses = by_reason.iter().map(|(why, ids)| match ids.as_slice() {
-            [id] => format!("replica {id} {why}"),
-            ids => format!("each of replicas {} {why}", ids.join(", ")),
-        });
-        let unlisted = self.may_miss_observers.then(|| "the observers cannot be listed".to_owned());
-        let clauses: Vec<String> = clauses.chain(unlisted).collect();
-        if clauses.is_empty() { "too few replicas have it".to_owned() } else { clauses.join("; ") }
     }
 
     /// Asks for the organizations of the clients that the genesis does not list.
@@ -262,8 +165,8 @@ impl Browser {
 
     pub(super) fn author(&self, client: ClientId, as_client: bool) -> Author {
         let organization = self.organizations.get(&client).cloned().flatten().filter(|_| as_client);
-        let replica = self.replicas.iter().find(|it| it.key == client).map(|it| it.id);
-        Author { client, organization, name: None, replica, proposal: None, recovered: false }
+        let replica = self.core.replicas.iter().find(|it| it.key == client).map(|it| it.id);
+        Author { organization, replica, ..Author::of(client) }
     }
 
     /// Whether the sender can have sent this request as a client. A revoked client's key may have become the owner of another
@@ -337,7 +240,7 @@ async fn persist<T>(
     read: impl Fn(AnyReply) -> Result<T, NoReply>,
     is_awaited: impl Fn(&NoReply) -> bool,
 ) -> Result<T, NoReply> {
-    let lost = || NoReply::Down(Down::Lost("the connection ended".to_owned()));
+    let lost = || NoReply::Down(None);
     let mut at_timeout = NoReply::Silent;
     let attempts = async {
         let mut retries = 0;
@@ -358,7 +261,10 @@ async fn persist<T>(
                 }
                 Ok(reply) => return reply,
                 Err(NotAsked::Connecting) => sleep(CONNECTING).await,
-                Err(NotAsked::Down(down)) => return Err(NoReply::Down(down)),
+                Err(NotAsked::Down(Down::Rejected { reason, cause })) => {
+                    return Err(NoReply::Down(Some((reason, cause.is_foreign()))));
+                }
+                Err(NotAsked::Down(_)) => return Err(lost()),
                 Err(NotAsked::OlderRelease) => return Err(NoReply::OlderRelease),
             }
         }

@@ -1,17 +1,16 @@
 //! Fetches blocks with their signers.
 
 use conclave_config::Protocol;
+use conclave_consensus::clients::client::browser_core::NoReply;
 use conclave_consensus::clients::client::header_claims::MarkedHeader;
-use conclave_consensus::clients::frames::browse_wire::{Entry, Query, Reply, Unavailable};
+use conclave_consensus::clients::frames::browse_wire::{Entry, Query, Reply};
 use conclave_consensus::common::membership::{Member, Membership};
 use conclave_consensus::common::message::{BlockHeader, SignedRequest};
 use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::ledger::results_tree;
 use conclave_consensus::execution::sessions::RequestPosition;
 use conclave_crypto::signature::Signature;
 use std::collections::BTreeSet;
 
-use super::asking::NoReply;
 use super::{Author, BrowseError, Browser, Mark};
 
 /// A block, with all of its requests or some of them.
@@ -110,7 +109,7 @@ impl Browser {
             BlockRequest { index: path.index, author, request, result }
         };
         let requests = entries.into_iter().map(request).collect();
-        let members = self.chain.signers(&header).map_or(0, |it| it.members().members().len());
+        let members = self.core.chain.signers(&header).map_or(0, |it| it.members().members().len());
         Ok(Block { header, mark, signers, members, count, requests })
     }
 
@@ -144,26 +143,15 @@ impl Browser {
     ) -> Result<Vec<Entry>, BrowseError> {
         let height = header.height;
         let query = Query::Block { from: RequestPosition { height, index }, limit };
-        let is_empty = header.results_root == results_tree(&[]).root();
         let mut asked = BTreeSet::new();
         while let Some(replica) = self.next_source(&mut asked).await {
             let why = match self.ask(&replica, &query).await {
                 Ok(Reply::Block { certificate, mut entries }) => {
                     entries.truncate(limit as usize);
-                    let positions =
-                        (index..u32::MAX).map(|index| RequestPosition { height, index });
-                    let is_in_order =
-                        entries.iter().map(Entry::position).eq(positions.take(entries.len()));
-                    let why = if entries.is_empty() && !is_empty {
-                        Some(NoReply::Unavailable(Unavailable::Missing(height)))
-                    } else if is_in_order {
-                        self.check(&entries).await.1
-                    } else {
-                        Some(NoReply::Wrong(format!("left out a transaction of block {height}")))
-                    };
-                    match why.or_else(|| accept(self, &certificate, &entries).err()) {
-                        Some(why) => why,
-                        None => return Ok(entries),
+                    let checked = self.core.check_page(header, index, &entries);
+                    match checked.and_then(|()| accept(self, &certificate, &entries)) {
+                        Ok(()) => return Ok(entries),
+                        Err(why) => why,
                     }
                 }
                 Ok(_) => NoReply::unfitting(),
@@ -177,22 +165,13 @@ impl Browser {
     /// Checks a commit certificate with the members of the block's epoch.
     fn signers(&self, header: &BlockHeader, certificate: &[u8]) -> Result<Vec<Signer>, NoReply> {
         let protocol = Protocol::of(self.client.genesis());
-        let Some(members) = self.members_at(header) else {
+        let Some(members) = self.core.members_at(header) else {
             return Ok(Vec::new());
         };
         // A commit certificate does not depend on which replica led first.
-        let members = members.members().to_vec();
         let membership = Membership { epoch: header.epoch, first: 0, members };
-        let height = header.height;
-        let signatures =
-            protocol.signers(&membership, header, certificate).map_err(|_| {
-                match self.headers.get(&height) {
-                    Some(attested) if attested.mark > Mark::Reported => {
-                        NoReply::Wrong(format!("forged the certificate of block {height}"))
-                    }
-                    Some(_) | None => NoReply::Unavailable(Unavailable::Missing(height)),
-                }
-            })?;
+        let forged = |_| self.core.blame("forged the certificate", header.height);
+        let signatures = protocol.signers(&membership, header, certificate).map_err(forged)?;
         let signer =
             |(id, signature)| Some(Signer { member: membership.member(id)?.clone(), signature });
         Ok(signatures.into_iter().filter_map(signer).collect())

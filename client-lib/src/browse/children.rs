@@ -69,7 +69,7 @@ impl Browser {
             from: ByteBuf::from(from),
             limit: limit as u32 + 1,
         };
-        let mut mark = if self.replicas_may_lie() { Mark::Agreed } else { Mark::Reported };
+        let mut mark = self.core.at_best(Mark::Agreed);
         let mut has_deleted = false;
         if let Some((Reply::Deleted { children, .. }, agreed)) = self.agreed(&query).await {
             (mark, has_deleted) = (mark.min(agreed), true);

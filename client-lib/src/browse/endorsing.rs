@@ -1,9 +1,9 @@
 //! Asks the replicas about the block of a receipt: collects the attestations of all voters, or compares the block with that of
 //! the client's own replicas.
 
-use super::asking::NoReply;
 use super::{BrowseError, Browser};
 use crate::error::ClientError;
+use conclave_consensus::clients::client::browser_core::NoReply;
 use conclave_consensus::clients::frames::browse_wire::{Query, Reply, Unavailable};
 use conclave_consensus::clients::receipt::EndorsedReceipt;
 use conclave_consensus::common::membership::Member;
@@ -87,21 +87,10 @@ impl Browser {
     /// # Errors
     /// When the home lists no own replica, or none of them reports a block at that height.
     pub async fn compare(&self, receipt: &EndorsedReceipt) -> Result<Comparison, BrowseError> {
-        let own = Vec::from_iter(self.voters().into_iter().filter(|it| self.is_own(it)));
-        let mut found =
-            Err("this home lists no replica of its own; give your replica's home, or run `conclave-node independent`"
-                .to_owned());
-        for (replica, reply) in self.attestations(own, receipt.header()).await {
-            match reply {
-                Ok((ours, _)) if ours == *receipt.header() => found = Ok(Comparison::Same(replica)),
-                Ok(_) => return Ok(Comparison::Differs(replica)),
-                Err(why) => {
-                    found = found.map_err(|_| format!("your own replica {} {why}", replica.id))
-                }
-            }
-        }
-        let height = receipt.header().height;
-        found.map_err(|why| BrowseError::Unavailable(format!("cannot check block {height}: {why}")))
+        let own = Vec::from_iter(self.voters().into_iter().filter(|it| self.core.is_own(it)));
+        let (header, height) = (receipt.header(), receipt.header().height);
+        compare(header, self.attestations(own, header).await)
+            .map_err(|why| BrowseError::Unavailable(format!("cannot check block {height}: {why}")))
     }
 
     /// Waits for the reply of each of these replicas about the height of a header. The replies are in id order.
@@ -119,5 +108,66 @@ impl Browser {
         let mut replies = self.ask_each(replicas, &Query::Attest(vec![height])).join_all().await;
         replies.sort_by_key(|(replica, _)| replica.id);
         replies.into_iter().map(|(replica, reply)| (replica, reply.and_then(attested))).collect()
+    }
+}
+
+/// Compares a header with the replies of the client's own replicas.
+fn compare(header: &BlockHeader, replies: Vec<(Member, Attested)>) -> Result<Comparison, String> {
+    let mut found =
+        Err("this home lists no replica of its own; give your replica's home, or run `conclave-node independent`"
+            .to_owned());
+    for (replica, reply) in replies {
+        match reply {
+            Ok((ours, _)) if ours == *header => found = Ok(Comparison::Same(replica)),
+            Ok(_) => return Ok(Comparison::Differs(replica)),
+            Err(why) => found = found.map_err(|_| format!("your own replica {} {why}", replica.id)),
+        }
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, Timestamp};
+    use conclave_crypto::{Digest, SecretKey};
+
+    fn header(time: u64) -> BlockHeader {
+        BlockHeader {
+            cluster: Digest::ZERO,
+            epoch: Epoch(0),
+            height: Sequence(7),
+            parent: Digest::ZERO,
+            timestamp: Timestamp(time),
+            batch: Digest::ZERO,
+            results_root: Digest::ZERO,
+            membership: Digest::ZERO,
+            next_epoch: Epoch(0),
+        }
+    }
+
+    fn member(id: u16) -> Member {
+        let (organization, address, client_address) = Default::default();
+        let key = SecretKey::from_seed([1; 32]).public();
+        Member { id: ReplicaId(id), organization, key, address, client_address }
+    }
+
+    /// Compares a block of the time 1 with those that own replicas have, if they reply.
+    fn compared(times: &[Option<u64>]) -> Result<Comparison, String> {
+        let attested = |time| (header(time), Signature::from([0; 64]));
+        let replies = times.iter().map(|time| time.map(attested).ok_or(NoReply::Silent));
+        compare(&header(1), (0..).map(member).zip(replies).collect())
+    }
+
+    #[test]
+    fn one_own_replica_with_another_block_outweighs_those_with_the_same() {
+        assert_eq!(compared(&[Some(1), Some(2), Some(1)]), Ok(Comparison::Differs(member(1))));
+    }
+
+    #[test]
+    fn a_silent_own_replica_neither_confirms_a_block_nor_undoes_a_confirmation() {
+        assert_eq!(compared(&[None]).unwrap_err(), "your own replica 0 did not reply in time");
+        assert_eq!(compared(&[Some(1), None]), Ok(Comparison::Same(member(0))));
+        assert!(compared(&[]).is_err());
     }
 }

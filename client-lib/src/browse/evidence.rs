@@ -3,10 +3,10 @@
 use conclave_consensus::agreement::evidence::{
     Accusation, EVIDENCE_BYTES_MAX, EvidenceFile, Proven,
 };
+use conclave_consensus::clients::client::browser_core::NoReply;
 use conclave_consensus::clients::frames::browse_wire::{PAGE_BYTES_MAX, Query, Reply};
 use conclave_consensus::common::membership::Member;
 
-use super::asking::NoReply;
 use super::{BrowseError, Browser};
 
 impl Browser {
@@ -20,8 +20,8 @@ impl Browser {
         accusation: &Accusation,
     ) -> Result<(EvidenceFile, Proven), BrowseError> {
         // The accused replica has the least reason to help.
-        self.replicas.sort_by_key(|replica| replica.id == accusation.culprit);
-        for replica in self.replicas.clone() {
+        self.core.replicas.sort_by_key(|replica| replica.id == accusation.culprit);
+        for replica in self.core.replicas.clone() {
             match self.evidence_of(&replica, accusation).await {
                 Ok(verified) => return Ok(verified),
                 Err(why) => self.pass_over(&replica, why),

@@ -46,9 +46,8 @@ pub use state_proofs::Unanchored;
 use crate::own_replicas;
 use conclave_config::ConfigError;
 use conclave_config::ExitCode;
+use conclave_consensus::clients::client::browser_core::BrowserCore;
 use conclave_consensus::clients::client::header_chain::HeaderChain;
-use conclave_consensus::clients::client::header_claims::MarkedHeader;
-use conclave_consensus::common::epoch_chain::EpochChain;
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::membership::Member;
 use conclave_consensus::common::types::{ClientId, ReplicaId, Sequence};
@@ -58,7 +57,6 @@ use std::fmt;
 
 use crate::client::Client;
 use crate::error::ClientError;
-use asking::NoReply;
 
 /// The client that signed a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,6 +76,13 @@ pub struct Author {
     pub proposal: Option<Digest>,
     /// Whether the row was recovered from an earlier cluster, whose ledger says who wrote it.
     pub recovered: bool,
+}
+
+impl Author {
+    fn of(client: ClientId) -> Self {
+        let (organization, name, replica, proposal) = Default::default();
+        Self { client, organization, name, replica, proposal, recovered: false }
+    }
 }
 
 /// A replica whose reply contradicts what was proven or agreed. Its reply was not used. Replies are not signed, so
@@ -152,16 +157,9 @@ fn blocks_so_far(tip: Option<Sequence>) -> String {
 #[derive(Debug)]
 pub struct Browser {
     client: Client,
-    chain: EpochChain,
-    /// The replicas, in the order in which they are asked for contents.
-    replicas: Vec<Member>,
-    /// The connections to those of them that are observers; `None` until they are needed.
+    core: BrowserCore,
+    /// The connections to the observers; `None` until they are needed.
     observers: Option<BTreeMap<ReplicaId, Client>>,
-    /// Whether the voters did not say in time which observers there are.
-    may_miss_observers: bool,
-    /// The reason why each replica's last reply was of no use, if it was not.
-    failures: BTreeMap<ReplicaId, NoReply>,
-    headers: BTreeMap<Sequence, MarkedHeader>,
     /// The headers that were last proven by a checkpoint.
     last_headers: Option<HeaderChain>,
     organizations: BTreeMap<ClientId, Option<(String, Mark)>>,
@@ -180,7 +178,7 @@ impl Browser {
         client.catch_up().await;
         let mut browser = Self::new(client).await?;
         browser.learn_epochs().await?;
-        if let Some(why) = own_replicas::why_none_votes(&browser.chain, client.genesis()) {
+        if let Some(why) = own_replicas::why_none_votes(&browser.core.chain, client.genesis()) {
             return Err(ClientError::from(ConfigError::Option(why)).into());
         }
         Ok(browser)
@@ -189,20 +187,17 @@ impl Browser {
     /// A browser with the members that the client knows.
     async fn new(client: &Client) -> Result<Self, BrowseError> {
         let genesis = client.genesis();
-        let chain = client.epochs();
-        let mark = if genesis.faults().replicas_may_lie() { Mark::Proven } else { Mark::Reported };
+        let core =
+            BrowserCore::new(client.epochs(), asking::members(client).await?, client.observes());
+        let mark = core.at_best(Mark::Proven);
         let clients = genesis.clients.iter();
         let organizations =
             clients.map(|entry| (entry.key, Some((entry.organization.clone(), mark)))).collect();
         Ok(Self {
             client: client.clone(),
-            chain,
-            replicas: asking::members(client).await?,
+            core,
             observers: None,
-            may_miss_observers: false,
             last_headers: None,
-            failures: BTreeMap::new(),
-            headers: BTreeMap::new(),
             organizations,
             suspects: Vec::new(),
         })
@@ -218,9 +213,5 @@ impl Browser {
     #[must_use]
     pub fn suspects(&self) -> &[Suspect] {
         &self.suspects
-    }
-
-    fn replicas_may_lie(&self) -> bool {
-        self.chain.members().faults().replicas_may_lie()
     }
 }

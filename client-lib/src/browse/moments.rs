@@ -1,6 +1,7 @@
 //! Finds the block after which the ledger was as it was at some time.
 
 use conclave_config::date;
+use conclave_consensus::clients::client::browser_core::NoReply;
 use conclave_consensus::clients::frames::past_wire::{Query, Reply};
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::common::types::{Sequence, Timestamp};
@@ -11,8 +12,8 @@ use conclave_consensus::execution::past::Moment;
 use std::collections::BTreeSet;
 use std::time::Instant;
 
-use super::asking::{NoReply, ask_past};
-use super::{BrowseError, Browser, Mark};
+use super::asking::ask_past;
+use super::{BrowseError, Browser};
 use crate::call_failure::CallFailure;
 use crate::client::{Client, Committed};
 use crate::error::ClientError;
@@ -110,9 +111,7 @@ impl Browser {
             return Ok(None);
         }
         match self.header(height).await {
-            Ok(found) if found.mark > Mark::Reported || self.takes_one_word() => {
-                Ok(Some(found.header.timestamp))
-            }
+            Ok(found) if self.core.is_certain(&found) => Ok(Some(found.header.timestamp)),
             Err(error @ (BrowseError::NoBlock { .. } | BrowseError::Client(_))) => Err(error),
             Ok(_) | Err(_) => Err(self.past_unavailable(&format!("block {height}"))),
         }

@@ -14,10 +14,10 @@ use crate::client::Client;
 impl Browser {
     /// The next replica to ask for contents, which is added to those that were `asked`.
     pub(super) async fn next_source(&mut self, asked: &mut BTreeSet<ReplicaId>) -> Option<Member> {
-        if self.replicas.iter().all(|replica| asked.contains(&replica.id)) {
+        if self.core.replicas.iter().all(|replica| asked.contains(&replica.id)) {
             self.add_observers().await;
         }
-        self.replicas.iter().find(|replica| asked.insert(replica.id)).cloned()
+        self.core.replicas.iter().find(|replica| asked.insert(replica.id)).cloned()
     }
 
     /// Connects to the observers that the voters name, once in a visit.
@@ -32,26 +32,26 @@ impl Browser {
             return;
         }
         let Ok(overview) = client.overview().await else {
-            self.may_miss_observers = true;
+            self.core.may_miss_observers = true;
             return;
         };
         let learners = overview.governance.learners.into_values();
         for observer in learners.filter(|it| it.seating == Seating::Observer).map(|it| it.member) {
             if let Ok(connected) = client.of_observer(observer.clone()) {
                 observers.insert(observer.id, connected);
-                self.replicas.push(observer);
+                self.core.replicas.push(observer);
             }
         }
     }
 
     /// The observers that have been added.
     pub(super) fn observers(&self) -> Vec<Member> {
-        self.replicas.iter().filter(|it| self.observer(it).is_some()).cloned().collect()
+        self.core.replicas.iter().filter(|it| self.observer(it).is_some()).cloned().collect()
     }
 
     /// The replicas of the browser's own client.
     pub(super) fn voters(&self) -> Vec<Member> {
-        self.replicas.iter().filter(|it| self.observer(it).is_none()).cloned().collect()
+        self.core.replicas.iter().filter(|it| self.observer(it).is_none()).cloned().collect()
     }
 
     /// The client that is connected to this replica.

@@ -1,5 +1,6 @@
 //! Fetches the rows of a range of keys after any block, and its changes in a period, one page at a time.
 
+use conclave_consensus::clients::client::browser_core::NoReply;
 use conclave_consensus::clients::client::past_tally::{AgreedPage, PastTally};
 use conclave_consensus::clients::frames::browse_wire::Unavailable;
 use conclave_consensus::clients::frames::past_wire::{Query, Reply};
@@ -9,7 +10,7 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::asking::{NoReply, ask_past};
+use super::asking::ask_past;
 use super::{BrowseError, Browser, Mark};
 
 /// The replicas that were asked first are slow if none has replied within this time.
@@ -33,7 +34,7 @@ impl Browser {
         let Some(AgreedPage { mut page, witnesses, dissenters, .. }) = agreed else {
             return Err(self.past_unavailable(&selection.to_string()));
         };
-        self.replicas.sort_by_key(|replica| !witnesses.contains(replica));
+        self.core.replicas.sort_by_key(|replica| !witnesses.contains(replica));
         for replica in dissenters {
             self.pass_over(&replica, NoReply::Wrong("left out or invented a change".to_owned()));
         }
@@ -50,25 +51,16 @@ impl Browser {
     /// How certain the pages of [`Self::past`] are.
     #[must_use]
     pub fn mark_of_past(&self) -> Mark {
-        if self.takes_one_word() { Mark::Reported } else { Mark::Agreed }
-    }
-
-    /// Whether replicas do not lie, or the user has chosen to trust an observer.
-    pub(super) fn takes_one_word(&self) -> bool {
-        !self.replicas_may_lie() || self.client.observes()
-    }
-
-    fn witnesses_needed(&self) -> usize {
-        if self.takes_one_word() { 1 } else { self.chain.members().sizes().f_plus_one() }
+        if self.core.takes_one_word() { Mark::Reported } else { Mark::Agreed }
     }
 
     async fn agreed_page(&mut self, selection: &Selection, limit: u32) -> Option<AgreedPage> {
-        let (members, needed) = (self.chain.members(), self.witnesses_needed());
+        let (members, needed) = (self.core.chain.members(), self.core.witnesses_needed());
         let mut unasked = self.voters();
-        unasked.sort_by_key(|it| (!self.is_own(it), !members.contains(it)));
+        unasked.sort_by_key(|it| (!self.core.is_own(it), !members.contains(it)));
         let (mut tally, mut replies) = (PastTally::new(selection), JoinSet::new());
         let (mut patience, start) = (FIRST_REPLY_TIME, Instant::now());
-        self.failures.clear();
+        self.core.failures.clear();
         // A page is much work, so the other replicas are asked only if these fail, disagree or are slow.
         self.ask_for_page(
             unasked.drain(..needed.min(unasked.len())),
@@ -92,11 +84,8 @@ impl Browser {
             if let Err(why) = counted {
                 self.pass_over(&replica, why);
             }
-            let voters = tally.heard().filter(|it| self.chain.members().contains(it)).count();
-            let is_final = voters + 1 >= 2 * needed || (replies.is_empty() && unasked.is_empty());
-            let are_enough =
-                |it: &[Member]| self.takes_one_word() || self.agreement(it.iter()).is_some();
-            if let Some(agreed) = tally.agreed(are_enough, is_final) {
+            let is_final = replies.is_empty() && unasked.is_empty();
+            if let Some(agreed) = self.core.agreed_page(&mut tally, is_final) {
                 return Some(agreed);
             }
             if needs_others {
@@ -122,7 +111,7 @@ impl Browser {
 
     /// The error after too few replicas have given a part of the past. It says who else may have that.
     pub(super) fn past_unavailable(&self, what: &str) -> BrowseError {
-        let has = |test: fn(&NoReply) -> bool| self.failures.values().any(test);
+        let has = |test: fn(&NoReply) -> bool| self.core.failures.values().any(test);
         let first = if has(|why| matches!(why, NoReply::OlderRelease)) {
             "upgrade the replicas, or "
         } else if has(|why| matches!(why, NoReply::Indexing(..))) {
@@ -132,26 +121,22 @@ impl Browser {
         } else {
             ""
         };
-        let others = self.voters().into_iter().filter(|it| !self.failures.contains_key(&it.id));
-        let reasons = match (self.failures.is_empty(), others.count()) {
+        let others =
+            self.voters().into_iter().filter(|it| !self.core.failures.contains_key(&it.id));
+        let reasons = match (self.core.failures.is_empty(), others.count()) {
             (true, _) => "the replicas disagree".to_owned(),
-            (false, count) if count >= self.witnesses_needed() => {
-                format!("{}, and the others disagree", self.reasons())
+            (false, count) if count >= self.core.witnesses_needed() => {
+                format!("{}, and the others disagree", self.core.reasons())
             }
-            (false, _) => self.reasons(),
+            (false, _) => self.core.reasons(),
         };
         let observer = if self.client.observes() {
             ""
         } else {
             "ask an observer that has all blocks (--observer ID), or "
         };
-        let message = format!(
+        self.failure(format!(
             "cannot fetch {what}: {reasons}; {first}{observer}let `conclave get`, `export` or `history` read an archive (--archive URL)"
-        );
-        if self.is_hopeless() {
-            BrowseError::NotFound(message)
-        } else {
-            BrowseError::Unavailable(message)
-        }
+        ))
     }
 }

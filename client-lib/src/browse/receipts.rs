@@ -1,5 +1,6 @@
 //! Assembles the receipt of any request, and adds a checkpoint where that proves more.
 
+use conclave_consensus::clients::client::browser_core::NoReply;
 use conclave_consensus::clients::client::header_chain::HeaderChain;
 use conclave_consensus::clients::client::header_claims::MarkedHeader;
 use conclave_consensus::clients::frames::browse_wire::{Entry, Unavailable};
@@ -9,7 +10,6 @@ use conclave_consensus::execution::anchors;
 use conclave_consensus::execution::sessions::RequestPosition;
 use conclave_consensus::execution::state_proof::{ProvenState, RowName};
 
-use super::asking::NoReply;
 use super::{BrowseError, Browser, Mark};
 use crate::client::Client;
 use crate::error::ClientError;
@@ -93,7 +93,8 @@ impl Browser {
         let adds = |name: &RowName| !is_listed || matches!(name, RowName::Deployed(_));
         let lacks_rows = receipt.row_names().iter().any(adds);
         let mut why = BEFORE_VERSION_3.to_owned();
-        if version.certifies(&self.client) && (lacks_rows || position.height <= self.last_change())
+        if version.certifies(&self.client)
+            && (lacks_rows || position.height <= self.core.last_change())
         {
             match self.certify(receipt.clone()).await {
                 Ok(certified) => return Ok(whole(certified)),
@@ -122,7 +123,7 @@ impl Browser {
         if ReceiptVersion::OfCluster.certifies(&self.client)
             && genesis.clients.iter().all(|it| it.key != client)
         {
-            let (names, least) = ([RowName::Client(client)], self.last_change().next());
+            let (names, least) = ([RowName::Client(client)], self.core.last_change().next());
             let has_row = |state: &ProvenState| state.existing_row(&names[0]).is_some();
             if let Some(state) = self.state(&names, least, has_row).await.ok().filter(has_row) {
                 let certified =
@@ -144,7 +145,7 @@ impl Browser {
         if !receipt.attestations.is_empty() {
             return Ok(receipt);
         }
-        if self.failures.values().any(NoReply::may_pass) {
+        if self.core.failures.values().any(NoReply::may_pass) {
             return Err(self.unavailable(&format!("enough attestations of block {height}")));
         }
         Err(BrowseError::NotFound(format!(
@@ -160,7 +161,7 @@ impl Browser {
         let mut browser = Self::new(client).await?;
         let names = [RowName::Client(client.key())];
         let has_row = |state: &ProvenState| state.existing_row(&names[0]).is_some();
-        let mut least = browser.last_change().next();
+        let mut least = browser.core.last_change().next();
         // Each round waits for a later checkpoint. The caller ends the wait.
         loop {
             let state = browser.state(&names, least, has_row).await?;
@@ -184,7 +185,7 @@ impl Browser {
         }
         let MarkedHeader { header, mark, attestations } = self.header(height).await?;
         let attestations = if mark == Mark::Proven { attestations } else { Vec::new() };
-        let epochs = self.chain.links_before(header.epoch).to_vec();
+        let epochs = self.core.chain.links_before(header.epoch).to_vec();
         let mut receipt = None;
         let page = self.page(&header, index, 1, |_, _, entries| {
             let Some(Entry { request, result, path, .. }) = entries.first().cloned() else {
@@ -209,7 +210,7 @@ impl Browser {
         let (height, is_attested) = (receipt.header.height, !receipt.attestations.is_empty());
         let names = [receipt.row_names(), RowName::anchors_above(height).to_vec()].concat();
         let state = self.state(&names, height, |state| state.is_near(height)).await?;
-        let certified = if is_attested && height > self.last_change() {
+        let certified = if is_attested && height > self.core.last_change() {
             CertifiedReceipt::attested(receipt, &state)
         } else {
             // Megabytes of headers are worth it only where there is no other receipt.
@@ -217,7 +218,7 @@ impl Browser {
             let chain = HeaderChain::above(height, &state);
             let headers =
                 self.chain_down_to(chain, height, headers_max).await?.headers_above(height);
-            CertifiedReceipt::chained(receipt, headers, &state, &self.chain)
+            CertifiedReceipt::chained(receipt, headers, &state, &self.core.chain)
         };
         let certified = AnyReceipt::Certified(certified);
         // The header may have been one replica's word so far.
@@ -231,6 +232,10 @@ impl Browser {
 
     pub(super) fn require_signatures(&self) -> Result<(), ClientError> {
         let why = "this cluster has no receipts: its replicas are trusted not to lie";
-        if self.replicas_may_lie() { Ok(()) } else { Err(ClientError::Invalid(why.to_owned())) }
+        if self.core.replicas_may_lie() {
+            Ok(())
+        } else {
+            Err(ClientError::Invalid(why.to_owned()))
+        }
     }
 }

@@ -1,5 +1,6 @@
 //! Fetches rows of a certified state, and the old headers that this state proves.
 
+use conclave_consensus::clients::client::browser_core::{NoReply, StateTally, extend_headers};
 use conclave_consensus::clients::client::header_chain::HeaderChain;
 use conclave_consensus::clients::frames::browse_wire::{Query, Reply};
 use conclave_consensus::clients::frames::read_wire::Consistency;
@@ -9,13 +10,10 @@ use conclave_consensus::common::message::BlockHeader;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::anchors::SUBMITTED_MAX;
 use conclave_consensus::execution::kv::Transaction;
-use conclave_consensus::execution::state_proof::{
-    ProvenState, RowName, StateProof, StateProofError,
-};
+use conclave_consensus::execution::state_proof::{ProvenState, RowName};
 use std::collections::BTreeSet;
 use tokio::time::timeout;
 
-use super::asking::NoReply;
 use super::{BrowseError, Browser};
 use crate::error::ClientError;
 
@@ -53,7 +51,7 @@ impl Browser {
             least = client.transact(&Transaction::default()).await?.height;
         }
         let state = self.state(&[RowName::Store(key.to_vec())], least, |_| true).await?;
-        Ok(ValueProof::new(key, &state, &self.chain).expect("the row was asked for"))
+        Ok(ValueProof::new(key, &state, &self.core.chain).expect("the row was asked for"))
     }
 
     /// Fetches the next headers below the lowest anchor, as the state after the block `least` or a later one has it.
@@ -78,9 +76,8 @@ impl Browser {
         Ok(Unanchored { lowest, headers: headers.unwrap_or_default(), missing })
     }
 
-    /// Proves rows at a checkpoint of at least this height, and waits for such a checkpoint unless the height is 0. A liar may
-    /// reply first with an old state. So if no state satisfies `suffices`, this waits for a quorum of replies and returns the
-    /// newest state.
+    /// Proves rows at a checkpoint of at least this height, and waits for such a checkpoint unless the height is 0. If no state
+    /// `suffices`, this returns the newest one.
     pub(super) async fn state(
         &mut self,
         names: &[RowName],
@@ -88,51 +85,26 @@ impl Browser {
         suffices: impl Fn(&ProvenState) -> bool,
     ) -> Result<ProvenState, BrowseError> {
         let mut replies = self.ask_all(&Query::Prove { rows: names.to_vec(), least });
-        let (mut heard, mut newest) = (Vec::new(), None::<ProvenState>);
+        let mut tally = StateTally::default();
         while let Some((replica, reply)) = self.next(&mut replies).await {
             let Reply::Prove(proof) = reply else {
                 self.pass_over(&replica, NoReply::unfitting());
                 continue;
             };
-            let Some(state) = self.verified(&replica, *proof, names, least).await else { continue };
-            heard.push((replica, state.header().clone()));
-            // Former members can certify any state of their time, so the present voters have to confirm such a state.
-            let same = heard.iter().filter(|(_, it)| it == state.header()).map(|(by, _)| by);
-            // A colluding quorum can certify any state, so a client with own replicas needs one of them to confirm it.
-            let is_trusted = same.clone().any(|by| self.takes_word_of(by))
-                && (state.checkpoint().height() > self.last_change()
-                    || self.agreement(same).is_some()
-                    || self.client.observes());
-            if is_trusted && suffices(&state) {
-                return Ok(state);
+            if proof.checkpoint.header.membership != self.core.chain.members().digest() {
+                // The members may have changed during the wait. If they cannot be learned, the proof fails below.
+                let _ = self.learn_epochs().await;
             }
-            let trusted = newest.into_iter().chain(is_trusted.then_some(state));
-            newest = trusted.max_by_key(|it| it.checkpoint().height());
-            if newest.is_some() && heard.len() >= self.chain.members().sizes().quorum() {
-                break;
+            match proof.verify(&self.core.chain, names, least) {
+                Ok(state) => {
+                    if let Some(state) = tally.count(&self.core, (replica, state), &suffices) {
+                        return Ok(state);
+                    }
+                }
+                Err(error) => self.pass_over(&replica, error.into()),
             }
         }
-        newest.ok_or_else(|| self.unavailable("a proof of the state"))
-    }
-
-    async fn verified(
-        &mut self,
-        replica: &Member,
-        proof: StateProof,
-        names: &[RowName],
-        least: Sequence,
-    ) -> Option<ProvenState> {
-        if proof.checkpoint.header.membership != self.chain.members().digest() {
-            // The members may have changed during the wait. If they cannot be learned, the proof fails below.
-            let _ = self.learn_epochs().await;
-        }
-        let why = match proof.verify(&self.chain, names, least) {
-            Ok(state) => return Some(state),
-            Err(StateProofError::Checkpoint(_)) => NoReply::Unproven,
-            Err(error) => NoReply::Wrong(format!("sent a false proof ({error})")),
-        };
-        self.pass_over(replica, why);
-        None
+        tally.newest.ok_or_else(|| self.unavailable("a proof of the state"))
     }
 
     /// Fills a chain down to this height, unless that takes more than `headers_max` headers.
@@ -192,22 +164,8 @@ impl Browser {
         lowest: Sequence,
     ) -> Result<(), NoReply> {
         while let Some(query @ Query::Headers { limit, .. }) = chain.query(lowest) {
-            let Reply::Headers(headers) = self.ask(replica, &query).await? else {
-                return Err(NoReply::unfitting());
-            };
-            if !(1..=limit as usize).contains(&headers.len()) {
-                return Err(NoReply::unfitting());
-            }
-            if !headers.iter().all(|header| chain.push(header)) {
-                return Err(NoReply::Wrong("sent a header that is not in the chain".to_owned()));
-            }
+            extend_headers(chain, limit, self.ask(replica, &query).await?)?;
         }
         Ok(())
-    }
-
-    /// The last block of the members before the present ones; 0 if they never changed.
-    pub(super) fn last_change(&self) -> Sequence {
-        let changes = self.chain.links_before(self.chain.newest());
-        changes.last().map_or(Sequence(0), |link| link.header.height)
     }
 }

@@ -6,6 +6,7 @@
 //! track of members and limits, and [`watch`] confirms the changes of keys that replicas push. [`header_claims`] weighs
 //! the headers that replicas name for an earlier block, and a [`header_chain`] proves those that too few can attest.
 //! [`continuity`] notices that the ledger went back, and [`announced_seals`] that a prefix was sealed.
+//! A [`browser_core`] judges the replies about blocks and histories.
 //!
 //! Three readers read without a block. All know the voters by `read_voters`, and count their replies in a `read_tally`.
 //!
@@ -16,6 +17,7 @@
 //! | [`page_reader`]   | keys at a revision where replicas may lie                             |
 
 pub mod announced_seals;
+pub mod browser_core;
 #[doc(hidden)]
 pub mod client_core;
 pub mod client_session;
