@@ -45,7 +45,7 @@ pub(crate) struct SampleMemory {
 }
 
 impl Samples {
-    pub(super) fn new(file: SamplesFile) -> Self {
+    pub(crate) fn new(file: SamplesFile) -> Self {
         let declaration = Declaration::of_samples(&file.calls, &file.queries);
         Self {
             names: declaration.names() | &file.names,
@@ -53,6 +53,20 @@ impl Samples {
             shapes: OnceLock::new(),
             file,
         }
+    }
+
+    /// Whether this input needs no trial. A home that `has_key` may have meant it for another application, so it also screens for
+    /// those without secret fields, as far as they have samples.
+    pub(crate) fn let_pass(&self, input: Input, json: &str, has_key: bool) -> bool {
+        let is_screened = self.declaration.has_secrets() || (has_key && !self.of(input).is_empty());
+        !is_screened || self.cover(input, json)
+    }
+
+    /// Whether they are those of this version, with this digest if one is announced. A stale read may lag behind what the home has
+    /// seen. After any other read, only a restore explains that.
+    pub(crate) fn are_current(&self, version: u32, digest: Option<Digest>, is_stale: bool) -> bool {
+        (self.file.version == version && (digest.is_none() || self.file.digest == digest))
+            || (self.file.version > version && is_stale)
     }
 
     /// Whether this input has a known shape and no plain secret, so that it needs no trial.

@@ -1,5 +1,6 @@
 //! Decrypts the values of results and events, after f+1 replicas have agreed on their envelopes.
 
+use conclave_consensus::clients::client::secrets::decryption::{self, Stored};
 use conclave_consensus::clients::client::watch::Update;
 use conclave_consensus::clients::receipt::{AnyReceipt, Disclosure};
 use conclave_consensus::clients::sealing::Keyring;
@@ -16,9 +17,6 @@ use crate::error::{ClientError, ErrorKind};
 
 /// The wait before a watch tries again to read a generation.
 const RETRY: Duration = Duration::from_millis(200);
-
-/// A key with the value that the ledger has for it.
-type Stored = (Vec<u8>, Vec<u8>);
 
 impl Client {
     /// Decrypts the stored value of a key, and returns it with the blinding factor that a disclosure needs. `None` if the value is
@@ -148,19 +146,8 @@ impl Client {
         Some(update)
     }
 
-    /// Decrypts with the secrets that are known, and returns the envelopes that are left.
     fn open_known<T: HasEntries + ?Sized>(&self, result: &mut T) -> Vec<Stored> {
-        let mut left = Vec::new();
-        result.for_each_entry(&mut |key, value| {
-            if !is_marked(value) {
-                return;
-            }
-            match self.seal_state().keyring.read().open(key, value) {
-                Ok(Some(opening)) => *value = opening.value,
-                Ok(None) | Err(_) => left.push((key.to_vec(), value.clone())),
-            }
-        });
-        left
+        decryption::open_known(&self.seal_state().keyring.read(), result)
     }
 
     pub(super) async fn fetch_to_read(
@@ -181,13 +168,9 @@ impl Client {
             .await
     }
 
-    /// The next read that may help to decrypt one of these values.
     fn missing(&self, keyring: &Keyring, sealed: &[Stored], has_list: bool) -> Option<Operation> {
         let is_announced = self.announced_seals(|it| it.confirm(keyring.announcement()));
-        let mut reads = sealed
-            .iter()
-            .filter_map(|(key, value)| keyring.missing_to_read(key, value, is_announced));
-        reads.find(|read| !has_list || *read != Operation::ListSeals)
+        decryption::missing(keyring, sealed, is_announced, has_list)
     }
 }
 

@@ -7,16 +7,17 @@ use conclave_config::home::encryption_keys::{self, EncryptionKeys};
 use conclave_config::home::home_keys::HomeKeys;
 use conclave_config::home::node_config;
 use conclave_config::home::seals_file::SealsFile;
+use conclave_consensus::clients::client::secrets::{SealOwner, descends};
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::common::membership::ClientEntry;
-use conclave_consensus::execution::governance::seals::Seal;
+use conclave_consensus::common::types::ClientId;
+use conclave_consensus::execution::governance::seals::{Generation, Seal};
 use conclave_crypto::encryption_key::EncryptionKey;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
 
-use super::owner::Ownership;
 use crate::client::Client;
 use crate::error::ClientError;
 use crate::governing::GovernError;
@@ -45,9 +46,9 @@ impl Client {
         home: &Path,
         passphrase: Option<&Passphrase>,
     ) -> Result<HandedOut, GovernError> {
-        let ownership = self.ownership().await?;
-        let entry = self.check_home(home, &ownership.organization).await?;
-        let keys = self.all_keys(&ownership).await?;
+        let owner = self.ownership().await?;
+        let entry = self.check_home(home, &owner).await?;
+        let keys = self.all_keys(&owner).await?;
         self.check_removals().await?;
         let (directory, given) = (home.to_owned(), passphrase.cloned());
         // A passphrase may have to be typed.
@@ -67,13 +68,13 @@ impl Client {
     /// The present key, and each earlier one that can read anything, by their numbers.
     async fn all_keys(
         &self,
-        ownership: &Ownership,
+        owner: &SealOwner,
     ) -> Result<BTreeMap<u32, Arc<EncryptionKey>>, ClientError> {
-        let ((own, key), cluster) = (self.own_recipient(ownership, false)?, self.cluster());
+        let ((own, key), cluster) = (self.own_recipient(owner, false)?, self.cluster());
         let mut all = BTreeMap::from([(own.value.number, Arc::new(key))]);
-        for prefix in ownership.seals.prefixes.iter().map(|it| it.prefix.as_bytes()) {
+        for prefix in owner.seals.prefixes.iter().map(|it| it.prefix.as_bytes()) {
             let Some(newest) = self.generation(prefix).await? else { continue };
-            let name = ownership.organization.clone();
+            let name = owner.organization.clone();
             if newest.recipients().any(|it| it.organization == name) {
                 // This advances what the home trusts, which the client inherits.
                 self.with_secrets(&[prefix], Instant::now(), |_| Ok(())).await?;
@@ -110,12 +111,7 @@ impl Client {
         let trusted = Vec::from_iter(self.seal_state().keyring.read().trusted().cloned());
         let (mut handed, mut disputed) = (Vec::new(), Vec::new());
         for seal in trusted {
-            // An acceptance that the client has had before says nothing about what it has seen since.
-            let is_news = |it: &Seal| {
-                it.fingerprint == seal.fingerprint || theirs.accepted.get(&seal.prefix) != Some(it)
-            };
-            let is_vouched =
-                seal.signer == self.key() || own.accepted.get(&seal.prefix).is_some_and(is_news);
+            let is_vouched = is_vouched(&seal, self.key(), &own, &theirs);
             match theirs.trusted.values().find(|it| it.overlaps(seal.prefix.as_bytes())) {
                 Some(known) if !is_vouched && !self.descends(&seal, known).await? => {
                     disputed.extend(
@@ -133,36 +129,27 @@ impl Client {
         Ok(disputed)
     }
 
-    /// Whether a seal is this earlier one or follows from it. Numbers cannot tell, because a restore uses them again.
     async fn descends(&self, seal: &Seal, earlier: &Seal) -> Result<bool, ClientError> {
-        let mut fingerprint = seal.fingerprint;
+        let mut links = Vec::new();
         for number in (earlier.generation.saturating_add(1)..=seal.generation).rev() {
             let found = self
                 .old_generation(&seal.prefix, number, Consistency::Linearizable, Instant::now())
                 .await?;
-            let Some(generation) = found.filter(|it| it.fingerprint() == fingerprint) else {
-                return Ok(false);
-            };
-            fingerprint = generation.previous;
+            let Some(generation) = found else { break };
+            links.push((generation.fingerprint(), generation.previous));
         }
-        Ok(fingerprint == earlier.fingerprint)
+        Ok(descends(seal, earlier, &links))
     }
 
     /// Refuses to pass on an accepted seal that has a recipient whom this owner has removed, as after a restore from backups.
     async fn check_removals(&self) -> Result<(), ClientError> {
         let file = self.seal_state().file()?;
-        for (prefix, removed) in file.removed.iter().filter(|(_, it)| !it.is_empty()) {
+        for (prefix, _) in file.removed.iter().filter(|(_, it)| !it.is_empty()) {
             let newest = self.generation(prefix.as_bytes()).await?;
-            let accepted = file.accepted.get(prefix).map(|it| it.fingerprint);
-            if let Some(newest) =
-                newest.filter(|it| it.signer == self.key() && Some(it.fingerprint()) == accepted)
-                && let Some(back) =
-                    newest.recipients().find(|it| removed.contains(&it.organization))
-            {
+            if let Some(back) = newest.as_ref().and_then(|it| readmitted(it, self.key(), &file)) {
                 return Err(ClientError::Invalid(format!(
-                    "this owner has removed {:?} from {prefix:?}, but the ledger has lost that, as after a restore from backups; run \
-                     `conclave sealed remove` again before any client writes there",
-                    back.organization
+                    "this owner has removed {back:?} from {prefix:?}, but the ledger has lost that, as after a restore from backups; run \
+                     `conclave sealed remove` again before any client writes there"
                 )));
             }
         }
@@ -173,32 +160,52 @@ impl Client {
     async fn check_home(
         &self,
         home: &Path,
-        organization: &str,
+        owner: &SealOwner,
     ) -> Result<Option<ClientEntry>, ClientError> {
         let whose = if let Ok(config) = ClientConfig::load(home) {
             let Ok(key) = client_key::public(&config.key) else { return Ok(None) };
-            match self.entry_as(Consistency::Linearizable, key).await? {
-                Some(other) if other.organization != organization => {
-                    format!("a client of {:?}", other.organization)
-                }
-                None if self.genesis().clients.iter().any(|it| it.key == key)
-                    || SealsFile::load(home, self.cluster())?
-                        .client
-                        .is_some_and(|it| it.key == key) =>
-                {
-                    "a client that was revoked".to_owned()
-                }
-                own => return Ok(own),
-            }
+            let entry = self.entry_as(Consistency::Linearizable, key).await?;
+            let remembered = SealsFile::load(home, self.cluster())?.client;
+            let was_added =
+                self.genesis().clients.iter().chain(&remembered).any(|it| it.key == key);
+            let Some(whose) = owner.stranger(entry.as_ref(), was_added) else { return Ok(entry) };
+            whose
         } else if home.join(node_config::FILE_NAME).exists() {
             "a node, which needs no encryption key".to_owned()
         } else {
             return Ok(None);
         };
         let why = format!(
-            "{} is the home of {whose}; give the key only to clients of {organization:?}",
-            home.display()
+            "{} is the home of {whose}; give the key only to clients of {:?}",
+            home.display(),
+            owner.organization
         );
         Err(ClientError::Invalid(why))
     }
+}
+
+/// Whether an owner has signed or accepted this seal, so that a client may go back to it. An acceptance that the client has had
+/// before says nothing about what it has seen since.
+pub(super) fn is_vouched(
+    seal: &Seal,
+    owner: ClientId,
+    own: &SealsFile,
+    theirs: &SealsFile,
+) -> bool {
+    let is_news = |it: &Seal| {
+        it.fingerprint == seal.fingerprint || theirs.accepted.get(&seal.prefix) != Some(it)
+    };
+    seal.signer == owner || own.accepted.get(&seal.prefix).is_some_and(is_news)
+}
+
+/// An organization that the owner has removed, and that is a recipient again in a generation that it has signed and accepted.
+pub(super) fn readmitted<'a>(
+    newest: &'a Generation,
+    owner: ClientId,
+    file: &SealsFile,
+) -> Option<&'a String> {
+    let (accepted, removed) =
+        file.accepted.get(&newest.prefix).zip(file.removed.get(&newest.prefix))?;
+    let is_own = newest.signer == owner && newest.fingerprint() == accepted.fingerprint;
+    newest.recipients().map(|it| &it.organization).find(|it| is_own && removed.contains(*it))
 }

@@ -273,3 +273,52 @@ fn quoted(label: &str) -> String {
 fn not_json(error: serde_json::Error) -> ClientError {
     ClientError::Invalid(format!("the text is not JSON: {error}"))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// An envelope in the value of this key, or in the input if the key is empty.
+    fn shown<'a>(key: &'a str, path: &str, by: &str, sealed: &str) -> ShownEnvelope<'a> {
+        let json =
+            serde_json::json!({"prefix": "deals/", "by": by, "about": "7", "sealed": sealed});
+        let envelope = serde_json::from_value(json).unwrap();
+        ShownEnvelope { key: key.as_bytes(), path: path.to_owned(), envelope }
+    }
+
+    /// The ciphertext of the envelope that is disclosed for this organization, or the error.
+    fn disclosed(all: &[ShownEnvelope<'_>], by: &str) -> Result<String, String> {
+        let chosen = choose(all.to_vec(), |_, it| it.by == by);
+        chosen.map(|it| it.envelope.sealed).map_err(|it| it.to_string())
+    }
+
+    #[test]
+    fn only_the_envelope_that_is_meant_is_disclosed() {
+        let all = [shown("k", "a", "acme", "aa"), shown("k", "b", "bank", "bb")];
+        assert_eq!(disclosed(&all, "bank").unwrap(), "bb");
+        assert!(
+            disclosed(&all, "rival").unwrap_err().contains("no envelope here has those labels")
+        );
+        assert!(disclosed(&[], "bank").unwrap_err().contains("nothing to disclose"));
+    }
+
+    #[test]
+    fn of_several_envelopes_that_may_be_meant_none_is_disclosed() {
+        for key in ["k", ""] {
+            let all = [shown(key, "rate", "acme", "aa"), shown(key, "fee", "acme", "bb")];
+            assert!(
+                disclosed(&all, "acme").unwrap_err().contains("--field 'fee', or --field 'rate'")
+            );
+        }
+        let all = vec![shown("k", "rate", "acme", "aa"), shown("", "rate", "bank", "bb")];
+        assert!(choose(all, |_, _| true).is_err());
+    }
+
+    #[test]
+    fn of_envelopes_with_the_same_labels_the_only_one_in_the_call_is_disclosed() {
+        let (stored, called) = (shown("k", "rate", "acme", "aa"), shown("", "rate", "acme", "bb"));
+        assert_eq!(disclosed(&[stored.clone(), called.clone()], "acme").unwrap(), "bb");
+        assert_eq!(disclosed(&[called.clone(), called.clone()], "acme").unwrap(), "bb");
+        assert!(disclosed(&[stored, called, shown("", "fee", "acme", "cc")], "acme").is_err());
+    }
+}

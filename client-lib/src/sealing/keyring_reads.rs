@@ -3,6 +3,7 @@
 use conclave_config::home::encryption_keys::EncryptionKeys;
 use conclave_consensus::clients::client::announced_seals::AnnouncedSeals;
 use conclave_consensus::clients::client::client_core::Proven;
+use conclave_consensus::clients::client::secrets::decryption::replaces;
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::clients::sealing::{Cause, Keyring};
 use conclave_consensus::common::outcome::{Outcome, Refusal};
@@ -140,8 +141,7 @@ impl Client {
             Some(_) => return Err(ClientError::unreadable("it is not a list of seals")),
         };
         let (state, is_stale) = (self.seal_state(), consistency == Consistency::Stale);
-        let known = self.known_seals();
-        if list != *known && (!is_stale || list.changed > known.changed) {
+        if replaces(&list, &self.known_seals(), is_stale) {
             state.keyring.write().set_list(list);
             state.exchange_with_file();
         }

@@ -35,7 +35,10 @@ mod owner;
 mod permission;
 mod public_prefixes;
 mod recipients;
+#[cfg(test)]
+mod tests;
 
+pub use conclave_consensus::clients::client::secrets::decryption::Protection;
 pub use conclave_consensus::clients::sealing::Draft;
 pub use conclave_consensus::clients::sealing::inputs::Wrapped;
 pub use conclave_consensus::execution::governance::seals::{Generation, Recipient, Seal, Seals};
@@ -43,34 +46,16 @@ pub use conclave_crypto::envelope::Opening;
 pub use handing_out::HandedOut;
 pub use owner::SealChange;
 
+use conclave_consensus::clients::client::secrets::decryption;
 use conclave_consensus::execution::kv::call::Revision;
-use conclave_crypto::envelope::Envelope;
 
 use crate::client::Client;
-
-/// Whether a value that was read is sealed, and whether the client could decrypt it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Protection {
-    /// Every organization can read it.
-    #[default]
-    Plain,
-    /// It is sealed, and was decrypted.
-    Readable,
-    /// It is sealed, and the client has only its envelope.
-    Unreadable,
-}
 
 impl Client {
     /// The protection of a value that this client has read. For a past value, `modified` is the revision that wrote it, which
     /// matters because a key may have had plain values before its prefix was emptied and sealed.
     #[must_use]
     pub fn protection(&self, key: &[u8], value: &[u8], modified: Option<Revision>) -> Protection {
-        match self.seal_state().keyring.read().list().over(key) {
-            Some(seal) if modified.is_some_and(|it| it <= seal.since) => Protection::Plain,
-            Some(_) if Envelope::parse(value).is_some() => Protection::Unreadable,
-            Some(_) => Protection::Readable,
-            None => Protection::Plain,
-        }
+        decryption::protection(self.seal_state().keyring.read().list(), key, value, modified)
     }
 }

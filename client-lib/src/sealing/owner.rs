@@ -1,24 +1,22 @@
 //! An owner seals a prefix, changes its recipients, or takes it over.
 
+use conclave_config::home::seals_file::SealsFile;
+use conclave_consensus::clients::client::secrets::SealOwner;
 use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::clients::sealing::{Cause, Draft, Keyring, SealError};
+use conclave_consensus::clients::sealing::{Cause, Draft, Keyring};
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::governance::extended::{Denial, Operation, Reply};
-use conclave_consensus::execution::governance::seals::{Generation, Recipient, Seal, Seals};
+use conclave_consensus::execution::governance::seals::{Generation, Recipient, Seal};
 use conclave_consensus::execution::governance::{self, Overview};
 use conclave_consensus::execution::kv::call::Revision;
 use conclave_crypto::envelope::Secret;
 use conclave_crypto::{Digest, Signed};
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Instant;
 
 use crate::client::Client;
 use crate::error::ClientError;
 use crate::governing::{GovernError, needs_version};
-
-/// The advice to a new owner, who cannot derive its predecessor's encryption keys.
-const NEW_OWNER_LACKS_KEY: &str = "another owner has made your organization's key; copy the files encryption-key.N from one of its clients into this home, or begin afresh with `conclave sealed create --take-over`";
 
 /// A change of who can read a prefix.
 #[derive(Clone, Debug)]
@@ -40,14 +38,6 @@ pub enum SealChange {
     TakeOver(Vec<Signed<Recipient>>),
 }
 
-/// An owner's view of the cluster.
-pub(super) struct Ownership {
-    pub(super) overview: Overview,
-    pub(super) seals: Arc<Seals>,
-    /// The first organization that it owns.
-    pub(super) organization: String,
-}
-
 impl Client {
     /// Prepares a change of a prefix, for [`Self::apply_seal`]. Nothing is sent yet, so the caller can check the recipients.
     ///
@@ -55,17 +45,17 @@ impl Client {
     /// As [`Self::recipient`], and when the change does not fit the prefix, a recipient is not authentic, or this home cannot
     /// unwrap or trust the present generation.
     pub async fn plan_seal(&self, prefix: &str, change: SealChange) -> Result<Draft, GovernError> {
-        let ownership = self.ownership().await?;
+        let owner = self.ownership().await?;
         let refused = |why: String| Err(ClientError::Invalid(why).into());
         let is_new = matches!(change, SealChange::Create(_) | SealChange::Continue(..));
-        let mut draft = match (ownership.seals.get(prefix), is_new) {
+        let mut draft = match (owner.seals.get(prefix), is_new) {
             (Some(_), false) if matches!(change, SealChange::TakeOver(_)) => {
-                self.takeover_draft(&ownership, prefix).await?
+                self.takeover_draft(&owner, prefix).await?
             }
-            (Some(seal), false) => self.next_draft(&ownership, seal).await?,
+            (Some(seal), false) => self.next_draft(&owner, seal).await?,
             (None, true) => {
-                self.check_new_prefix(prefix, &ownership.organization).await?;
-                self.first_draft(&ownership, prefix, &change)?
+                self.check_new_prefix(prefix, &owner.organization).await?;
+                self.first_draft(&owner, prefix, &change)?
             }
             (Some(_), true) => {
                 return refused(format!(
@@ -84,7 +74,7 @@ impl Client {
             | SealChange::Add(added)
             | SealChange::TakeOver(added) => {
                 for recipient in added {
-                    ownership.add(&mut draft, recipient)?;
+                    owner.add(&mut draft, recipient).map_err(invalid)?;
                 }
                 if !draft.keeps_reserve() {
                     return refused(format!(
@@ -92,7 +82,7 @@ impl Client {
                     ));
                 }
             }
-            SealChange::Renew => self.renew(&ownership, &mut draft).await?,
+            SealChange::Renew => draft = self.renew(&owner, draft).await?,
             SealChange::Remove(name) if name == draft.organization() => {
                 return refused(format!(
                     "{name:?} has sealed {prefix:?}, and is always a recipient"
@@ -150,7 +140,7 @@ impl Client {
         }
     }
 
-    pub(super) async fn ownership(&self) -> Result<Ownership, GovernError> {
+    pub(super) async fn ownership(&self) -> Result<SealOwner, GovernError> {
         // An ordered read, because a stale one may still name the owner whose key was stolen.
         let governance::Reply::Overview(overview) =
             self.govern(&governance::Operation::Show).await?.reply
@@ -162,12 +152,9 @@ impl Client {
                 `conclave-node consent 4`";
             return Err(ClientError::Invalid(why.to_owned()).into());
         }
-        let names = overview.governance.organizations.keys();
-        let mut owned = names.filter(|name| overview.is_owner_in(self.key(), name));
-        let organization =
-            owned.next().ok_or(GovernError::Denied(governance::Denial::NotAuthorized))?.clone();
         self.read_list(Consistency::Linearizable, Instant::now()).await?;
-        Ok(Ownership { overview: *overview, seals: self.known_seals(), organization })
+        SealOwner::new(self.key(), self.cluster(), *overview, self.known_seals())
+            .ok_or(GovernError::Denied(governance::Denial::NotAuthorized))
     }
 
     async fn check_new_prefix(&self, prefix: &str, organization: &str) -> Result<(), GovernError> {
@@ -178,7 +165,7 @@ impl Client {
 
     fn first_draft(
         &self,
-        ownership: &Ownership,
+        owner: &SealOwner,
         prefix: &str,
         change: &SealChange,
     ) -> Result<Draft, ClientError> {
@@ -187,19 +174,15 @@ impl Client {
         } else {
             Vec::new()
         };
-        let mut draft = Draft::first(self.cluster(), prefix, &ownership.organization, secrets);
-        ownership.add(&mut draft, self.own_recipient(ownership, false)?.0)?;
+        let mut draft = Draft::first(self.cluster(), prefix, &owner.organization, secrets);
+        owner.add(&mut draft, self.own_recipient(owner, false)?.0).map_err(invalid)?;
         Ok(draft)
     }
 
-    async fn takeover_draft(
-        &self,
-        ownership: &Ownership,
-        prefix: &str,
-    ) -> Result<Draft, GovernError> {
-        let Ownership {
+    async fn takeover_draft(&self, owner: &SealOwner, prefix: &str) -> Result<Draft, GovernError> {
+        let SealOwner {
             overview: Overview { configuration, governance, .. }, organization, ..
-        } = ownership;
+        } = owner;
         if !configuration.has(ClusterVersion::FIFTH) {
             return Err(needs_version("a takeover", ClusterVersion::FIFTH).into());
         }
@@ -208,56 +191,23 @@ impl Client {
         last.check_takeover(organization, governance, &configuration.members)
             .map_err(GovernError::SealDenied)?;
         let mut draft = Draft::taking_over(self.cluster(), &last, organization);
-        ownership.add(&mut draft, self.own_recipient(ownership, false)?.0)?;
+        owner.add(&mut draft, self.own_recipient(owner, false)?.0).map_err(invalid)?;
         Ok(draft)
     }
 
-    async fn renew(&self, ownership: &Ownership, draft: &mut Draft) -> Result<(), ClientError> {
-        for name in Vec::from_iter(draft.recipients().map(|it| it.organization.clone())) {
-            if !ownership.overview.governance.organizations.contains_key(&name) {
-                draft.remove(&name);
-            }
-        }
-        let mut renewed = draft.clone();
+    async fn renew(&self, owner: &SealOwner, draft: Draft) -> Result<Draft, ClientError> {
+        let mut newest = Vec::new();
         for present in draft.signed_recipients() {
-            let Recipient { organization, number, .. } = &present.value;
-            if let Some(newest) =
-                self.newest_known(ownership, organization, Some(present.clone())).await?
-                && newest.value.number > *number
-            {
-                ownership.add(&mut renewed, newest)?;
-            }
+            let name = &present.value.organization;
+            newest.extend(self.newest_known(owner, name, Some(present.clone())).await?);
         }
-        if renewed.keeps_reserve() {
-            *draft = renewed;
-        }
-        Ok(())
+        owner.renew(draft, newest).map_err(invalid)
     }
 
-    async fn next_draft(&self, ownership: &Ownership, seal: &Seal) -> Result<Draft, ClientError> {
-        if !ownership.overview.governance.organizations.contains_key(&seal.organization) {
-            return Err(ClientError::Invalid(format!(
-                "{:?} has sealed this prefix and was expelled; take it over with `conclave sealed create --take-over`",
-                seal.organization
-            )));
-        }
-        if !ownership.overview.is_owner_in(self.key(), &seal.organization) {
-            return Err(invalid(Denial::NotOwnerIn(seal.organization.clone())));
-        }
-        let prefix = seal.prefix.as_bytes();
-        let draft = |keyring: &Keyring| {
-            let newest = keyring.generation(&seal.prefix);
-            let is_successor =
-                newest.is_some_and(|it| it.value.recipients().all(|it| it.owner != self.key()));
-            let mut secrets = keyring.secrets_to_write(prefix);
-            if is_successor && let Err(SealError { cause: Cause::NoKey(why), .. }) = &mut secrets {
-                NEW_OWNER_LACKS_KEY.clone_into(why);
-            }
-            let found = secrets?.zip(newest);
-            let (secrets, newest) = found.ok_or_else(|| Cause::Unproven.under(&seal.prefix))?;
-            Ok(Draft::after(self.cluster(), &newest.value, secrets.to_vec()))
-        };
-        self.with_secrets(&[prefix], Instant::now(), draft).await
+    async fn next_draft(&self, owner: &SealOwner, seal: &Seal) -> Result<Draft, ClientError> {
+        owner.check_change(seal).map_err(ClientError::Invalid)?;
+        let draft = |keyring: &Keyring| Ok(owner.next_draft(keyring, &seal.prefix)?);
+        self.with_secrets(&[seal.prefix.as_bytes()], Instant::now(), draft).await
     }
 
     /// Makes the home trust its own generation, so that it notices if a restore loses that, and keep its recipient files.
@@ -266,31 +216,25 @@ impl Client {
         generation: &Generation,
         before: Option<&Generation>,
     ) -> Result<(), ClientError> {
-        let names = |it: &Generation| {
-            BTreeSet::from_iter(it.recipients().map(|it| it.organization.clone()))
-        };
-        let (now, before) = (names(generation), before.map(names).unwrap_or_default());
         let seal = Seal::of(generation, Revision::default());
         self.seal_state().keyring.write().trust(seal.clone());
         self.seal_state().keyring.write().accept_takeovers(&seal);
-        let stored = self.seal_state().update_file(|file| {
-            file.accept(&seal);
-            let removed = file.removed.entry(seal.prefix.clone()).or_default();
-            *removed = &(&*removed | &(&before - &now)) - &(&now - &before);
-            generation.wraps.iter().for_each(|it| file.keep_recipient(&it.recipient));
-        });
+        let stored = self.seal_state().update_file(|file| record(file, generation, before));
         stored.map_err(|error| {
             ClientError::Answer(format!("the change is in the ledger, but {error}"))
         })
     }
 }
 
-impl Ownership {
-    fn add(&self, draft: &mut Draft, recipient: Signed<Recipient>) -> Result<(), ClientError> {
-        draft
-            .add(recipient, &self.seals, |key, name| self.overview.is_owner_in(key, name))
-            .map_err(invalid)
-    }
+/// Makes a home's file trust the generation that its owner has signed, and notes whom that removes from the one `before`.
+pub(super) fn record(file: &mut SealsFile, generation: &Generation, before: Option<&Generation>) {
+    let names =
+        |it: &Generation| BTreeSet::from_iter(it.recipients().map(|it| it.organization.clone()));
+    let (now, before) = (names(generation), before.map(names).unwrap_or_default());
+    file.accept(&Seal::of(generation, Revision::default()));
+    let removed = file.removed.entry(generation.prefix.clone()).or_default();
+    *removed = &(&*removed | &(&before - &now)) - &(&now - &before);
+    generation.wraps.iter().for_each(|it| file.keep_recipient(&it.recipient));
 }
 
 pub(super) fn require_done(reply: Option<Reply>) -> Result<(), GovernError> {

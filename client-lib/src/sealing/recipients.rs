@@ -1,9 +1,7 @@
 //! An owner makes and publishes its organization's encryption key, and finds the newest keys of its partners.
-//!
-//! The genesis names no owners, so f+1 liars could invent both an owner and its key. A recipient file therefore introduces each
-//! partner's owner once, and a published key counts only if that owner has signed it.
 
 use conclave_config::home::encryption_keys::IN_AGENT;
+use conclave_consensus::clients::client::secrets::SealOwner;
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::governance::extended::{Operation, Reply};
@@ -12,7 +10,7 @@ use conclave_crypto::Signed;
 use conclave_crypto::encryption_key::EncryptionKey;
 use std::time::Instant;
 
-use super::owner::{Ownership, require_done};
+use super::owner::require_done;
 use crate::client::Client;
 use crate::error::ClientError;
 use crate::governing::{GovernError, needs_version};
@@ -24,8 +22,8 @@ impl Client {
     /// # Errors
     /// When the client is not an owner, its key is in `ssh-agent`, or the cluster is below version 4.
     pub async fn recipient(&self, next: bool) -> Result<Signed<Recipient>, GovernError> {
-        let ownership = self.ownership().await?;
-        Ok(self.own_recipient(&ownership, next)?.0)
+        let owner = self.ownership().await?;
+        Ok(self.own_recipient(&owner, next)?.0)
     }
 
     /// Publishes this owner's [next key](Self::recipient). From then on no earlier key can be added to a seal, and partners can
@@ -55,12 +53,12 @@ impl Client {
         organization: &str,
         file: Option<Signed<Recipient>>,
     ) -> Result<Signed<Recipient>, GovernError> {
-        let ownership = self.ownership().await?;
-        let why = if !ownership.overview.governance.organizations.contains_key(organization) {
+        let owner = self.ownership().await?;
+        let why = if !owner.knows(organization) {
             format!(
                 "there is no organization {organization:?}; `conclave organizations` lists them"
             )
-        } else if let Some(newest) = self.newest_known(&ownership, organization, file).await? {
+        } else if let Some(newest) = self.newest_known(&owner, organization, file).await? {
             return Ok(newest);
         } else {
             format!(
@@ -73,52 +71,42 @@ impl Client {
     /// As [`Self::newest_recipient`]; `None` unless the cluster would accept the key.
     pub(super) async fn newest_known(
         &self,
-        ownership: &Ownership,
+        owner: &SealOwner,
         organization: &str,
         given: Option<Signed<Recipient>>,
     ) -> Result<Option<Signed<Recipient>>, ClientError> {
-        let Ownership { overview, seals, .. } = ownership;
-        if organization == ownership.organization {
-            return Ok(Some(self.own_recipient(ownership, false)?.0));
+        if organization == owner.organization {
+            return Ok(Some(self.own_recipient(owner, false)?.0));
         }
-        let mut known = Vec::from_iter(
-            given.into_iter().chain(self.seal_state().file()?.recipient(organization)),
-        );
-        let show = Operation::ShowKey(organization.to_owned());
-        if overview.configuration.has(ClusterVersion::FIFTH)
-            && let Some(Reply::Key(Some(published))) =
+        let files = given.into_iter().chain(self.seal_state().file()?.recipient(organization));
+        let (show, mut published) = (Operation::ShowKey(organization.to_owned()), None);
+        if owner.overview.configuration.has(ClusterVersion::FIFTH)
+            && let Some(Reply::Key(key)) =
                 self.read_extended(&show, Consistency::Linearizable, Instant::now()).await?
-            && known.iter().any(|it| {
-                it.value.owner == published.value.owner && it.value.number < published.value.number
-            })
         {
-            known.push(*published);
+            published = key.map(|it| *it);
         }
-        let is_owner = |key, name: &str| name == organization && overview.is_owner_in(key, name);
-        known.retain(|it| seals.check_recipient(it, &self.cluster(), is_owner).is_ok());
-        Ok(known.into_iter().max_by_key(|it| it.value.number))
+        Ok(owner.newest_key(organization, files.collect(), published))
     }
 
     /// The present key of this owner, or the next one. The ledger records the key's number, so the home needs no backup.
     pub(super) fn own_recipient(
         &self,
-        Ownership { seals, organization, .. }: &Ownership,
+        owner: &SealOwner,
         next: bool,
     ) -> Result<(Signed<Recipient>, EncryptionKey), ClientError> {
-        let owner = self.secret_key();
+        let secret = self.secret_key();
         let in_agent = || ClientError::Invalid(IN_AGENT.to_owned());
-        if owner.is_external() {
+        if secret.is_external() {
             return Err(in_agent());
         }
-        // Another owner's key cannot be derived here, so this one begins after it.
-        let newest = seals.newest_key(organization);
-        let mut number = newest.map_or(1, |it| it.number + u32::from(it.owner != self.key()));
+        let mut number = 0;
         self.seal_state().update_file(|file| {
-            number = number.max(file.key_number).saturating_add(next.into());
+            number = owner.key_number(file.key_number, next);
             file.key_number = number;
         })?;
-        let key = EncryptionKey::of_owner(owner, &self.cluster(), number).ok_or_else(in_agent)?;
-        let recipient = Recipient::new(organization.clone(), number, &key, self.key());
-        Ok((Signed::try_sign(recipient, owner, &self.cluster())?, key))
+        let key = EncryptionKey::of_owner(secret, &self.cluster(), number).ok_or_else(in_agent)?;
+        let recipient = Recipient::new(owner.organization.clone(), number, &key, self.key());
+        Ok((Signed::try_sign(recipient, secret, &self.cluster())?, key))
     }
 }

@@ -17,6 +17,8 @@
 //! `docs/internals/secret-fields.md` has the rules and their reasons.
 
 mod sample_reads;
+#[cfg(test)]
+mod tests;
 mod withholding;
 mod wrapping;
 

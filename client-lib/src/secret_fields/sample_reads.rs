@@ -99,12 +99,8 @@ impl<'c> ApplicationList<'c> {
                 it.in_force().filter(|it| it.versions.get(application) == Some(&version));
             announced?.digests.get(application).copied()
         });
-        // A stale read may lag behind what the home has seen. After any other read, only a restore explains that.
-        let is_current = |known: &SamplesFile| {
-            (known.version == version && (digest.is_none() || known.digest == digest))
-                || (known.version > version && self.consistency == Consistency::Stale)
-        };
-        let known = memory.get(application).filter(|it| is_current(&it.file));
+        let is_stale = self.consistency == Consistency::Stale;
+        let known = memory.get(application).filter(|it| it.are_current(version, digest, is_stale));
         if self.deployments.0[application].suspended {
             return Ok(ApplicationSamples::Suspended(known));
         }

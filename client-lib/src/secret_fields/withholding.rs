@@ -12,7 +12,9 @@ use crate::applications::ApplicationError;
 use crate::client::Client;
 use crate::error::ClientError;
 use crate::screening::trial::{self, Parser, TrialFault};
-use crate::screening::{Demand, Exposed, Inspection, Samples, check_unopened, wrap_name};
+use crate::screening::{
+    Demand, Exposed, InputPolicy, Inspection, Passed, Samples, check_unopened, wrap_name,
+};
 use crate::text::printable_start;
 
 /// The most characters of the parser's words in an error.
@@ -92,7 +94,7 @@ impl Client {
         let samples = self.sample_memory().get(application);
         if samples.is_some_and(|it| {
             (Some(it.file.version), it.file.digest) == (version, digest)
-                && (!lacks_envelope || self.trusts_samples(&it))
+                && (!lacks_envelope || self.policy.trusts(&it))
                 && self.lets_pass(&it, input, json)
         }) {
             return Ok(());
@@ -139,18 +141,8 @@ impl Client {
         self.sample_memory().get(application).is_some()
     }
 
-    /// Whether this input needs no trial. A home with an encryption key may have meant it for another application, so it also screens
-    /// for those without secret fields, as far as they have samples.
     fn lets_pass(&self, samples: &Samples, input: Input, json: &str) -> bool {
-        let is_screened = samples.declaration.has_secrets()
-            || (self.has_encryption_key() && !samples.of(input).is_empty());
-        !is_screened || samples.cover(input, json)
-    }
-
-    /// Whether the samples can show that a call with named readers needs no envelope. An application without any secret field may
-    /// just have failed to declare one.
-    fn trusts_samples(&self, samples: &Samples) -> bool {
-        self.policy.demand == Demand::UndeclaredCalls && samples.declaration.has_secrets()
+        samples.let_pass(input, json, self.has_encryption_key())
     }
 
     /// Decides on an input that has named readers and no envelope.
@@ -164,11 +156,11 @@ impl Client {
         else {
             return Err(Withheld::Unwrapped.into());
         };
-        if self.trusts_samples(&samples) {
+        if self.policy.trusts(&samples) {
             return self.objection(&samples, parser, json).await?.map_or(Ok(()), Err);
         }
         Err(match Inspection::of(&samples.declaration, parser.input, json).exposed.first() {
-            Some(exposed) => ClientError::withheld(self.exposure(exposed)),
+            Some(exposed) => ClientError::withheld(self.policy.exposure(exposed)),
             None => Withheld::Unwrapped.into(),
         })
     }
@@ -183,23 +175,38 @@ impl Client {
         if self.lets_pass(samples, parser.input, json) {
             return Ok(None);
         }
-        let inspection = Inspection::of(&samples.declaration, parser.input, json);
-        let why = match inspection.exposed.first() {
-            Some(exposed) => self.exposure(exposed),
-            None if !inspection.is_json() => NOT_JSON.to_owned(),
-            None => match trial::run(samples, (parser.input, json), parser).await? {
-                Ok(passed) => {
-                    self.sample_memory().learn(parser.application, samples.file.version, passed);
-                    return Ok(None);
-                }
-                Err(fault) => self.words_of_fault(&fault, inspection.nearest_secret, json),
-            },
-        };
-        Ok(Some(ClientError::withheld(why)))
+        let tried = self.policy.try_input(samples, (parser.input, json), parser).await?;
+        let learn = |it| self.sample_memory().learn(parser.application, samples.file.version, it);
+        Ok(tried.map(learn).err().map(ClientError::withheld))
+    }
+}
+
+impl InputPolicy {
+    /// Whether the samples can show that a call with named readers needs no envelope. An application without any secret field may
+    /// just have failed to declare one.
+    pub(super) fn trusts(&self, samples: &Samples) -> bool {
+        self.demand == Demand::UndeclaredCalls && samples.declaration.has_secrets()
+    }
+
+    /// Inspects an input, and has the parser try a copy of it. Says why it may hold a plain secret, unless it passes.
+    pub(super) async fn try_input(
+        &self,
+        samples: &Samples,
+        (input, json): (Input, &str),
+        parser: &impl Parser,
+    ) -> Result<Result<Passed, String>, ClientError> {
+        let inspection = Inspection::of(&samples.declaration, input, json);
+        Ok(match inspection.exposed.first() {
+            Some(exposed) => Err(self.exposure(exposed)),
+            None if !inspection.is_json() => Err(NOT_JSON.to_owned()),
+            None => trial::run(samples, (input, json), parser)
+                .await?
+                .map_err(|fault| self.words_of_fault(&fault, inspection.nearest_secret, json)),
+        })
     }
 
     fn exposure(&self, Exposed { path, secret, value }: &Exposed<'_, '_>) -> String {
-        let remedy = (self.policy.remedy)(wrap_name(secret.unwrap_or(path)));
+        let remedy = (self.remedy)(wrap_name(secret.unwrap_or(path)));
         if value.get().starts_with('{') && value.get().contains("\"sealed\"") {
             format!(
                 "{path} is secret and holds no real envelope; write the plain value there, and {remedy}"
@@ -229,7 +236,7 @@ impl Client {
                 )
             }
         };
-        let remedy = secret.filter(|_| !self.wraps()).map(|it| (self.policy.remedy)(wrap_name(it)));
+        let remedy = secret.filter(|_| self.wrap.is_none()).map(|it| (self.remedy)(wrap_name(it)));
         let remedy = remedy.map(|it| format!(", and for a secret {it}")).unwrap_or_default();
         format!("{cause}, and the input may hold a secret; correct it{remedy}; {LAST_RESORT}")
     }

@@ -6,7 +6,7 @@
 //! track of members and limits, and [`watch`] confirms the changes of keys that replicas push. [`header_claims`] weighs
 //! the headers that replicas name for an earlier block, and a [`header_chain`] proves those that too few can attest.
 //! [`continuity`] notices that the ledger went back, and [`announced_seals`] that a prefix was sealed.
-//! A [`browser_core`] judges the replies about blocks and histories.
+//! A [`browser_core`] judges the replies about blocks and histories, and [`secrets`] says whom an owner trusts with a key.
 //!
 //! Three readers read without a block. All know the voters by `read_voters`, and count their replies in a `read_tally`.
 //!
@@ -31,4 +31,6 @@ pub mod past_tally;
 pub mod quorum_reader;
 mod read_tally;
 mod read_voters;
+#[cfg(not(target_arch = "wasm32"))]
+pub mod secrets;
 pub mod watch;
