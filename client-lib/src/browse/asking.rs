@@ -23,7 +23,6 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-
 /// The wait before a query is tried again while the first connection is being made.
 const CONNECTING: Duration = Duration::from_millis(2);
 
