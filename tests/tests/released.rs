@@ -155,8 +155,8 @@ fn the_seal_of_release_0_8_is_read_written_and_disclosed_with_the_files_of_its_h
     let read = sh(&cluster, "conclave --home buyer get deals/ --prefix -w json").succeeds().json();
     assert_kept(&said(&cluster, "deals.json")["entries"], &read["entries"]);
     let script = "conclave --home seller put deals/3 today --sealed-for globex >&2
-        conclave --home buyer get deals/3 -w json";
-    assert_eq!(sh(&cluster, script).succeeds().json()["entries"][0]["value"], "today");
+        conclave --home buyer get deals/3";
+    assert_eq!(sh(&cluster, script).succeeds().stdout, "deals/3\ntoday\n");
     // The owner's home has kept the recipient's file.
     let sealed = sh(&cluster, "owner 0 sealed create offers/ --for globex").succeeds().stdout;
     assert!(sealed.contains("key 2 of globex"), "{sealed}");
