@@ -63,8 +63,8 @@ pub enum Input<M> {
     },
     /// Asks from which height on a linearizable read may run.
     Read(ReadToken),
-    /// This replica is about to stop, or has taken [an order](Engine::order_transfer): if it leads, it should hand leadership to
-    /// another replica. Where replicas take turns, it finishes its height.
+    /// This replica is about to stop: if it leads, it should hand leadership to another replica. Where replicas take turns, it
+    /// finishes its height.
     TransferLeadership,
     /// The ledger executed the log up to this height. The result need not be durable yet.
     Executed(Sequence),
@@ -661,16 +661,18 @@ pub trait Engine: Send + fmt::Display {
         Err(EchoRefusal::Unsupported)
     }
 
-    /// Takes the operator's order to let this replica lead, or any other. [`Input::TransferLeadership`] has to follow,
-    /// unless the order names the leader itself.
+    /// Takes the operator's order to let this replica lead, or any other. The caller must carry out every effect, in order.
     ///
     /// # Errors
     /// Why the lead stays here.
-    fn order_transfer(&mut self, to: Option<ReplicaId>) -> Result<(), TransferRefusal> {
-        to.map_or(Ok(()), |_| Err(TransferRefusal::Unsupported))
+    fn order_transfer(
+        &mut self,
+        _to: Option<ReplicaId>,
+    ) -> Result<Vec<Effect<Self::Message>>, TransferRefusal> {
+        Err(TransferRefusal::Unsupported)
     }
 
-    /// Whether the others still need this replica after [`Input::TransferLeadership`].
+    /// Whether the others still need this replica after [`Input::TransferLeadership`] or [`Self::order_transfer`].
     fn is_handing_over(&self) -> bool {
         self.status().has_role(ReplicaRole::Leader)
     }

@@ -108,6 +108,8 @@ pub struct ReplicaHost<E: Engine> {
     gate: DurabilityGate<E::Message>,
     inputs: Vec<Input<E::Message>>,
     requests: Vec<Arc<SignedRequest>>,
+    /// Effects that the engine has emitted since the last step.
+    emitted: Vec<Effect<E::Message>>,
     write: Option<JournalWrite>,
     truncate: Option<Sequence>,
     ready: VecDeque<Effect<E::Message>>,
@@ -131,6 +133,7 @@ impl<E: Engine> ReplicaHost<E> {
             gate: DurabilityGate::default(),
             inputs: Vec::new(),
             requests: Vec::new(),
+            emitted: Vec::new(),
             write: None,
             truncate: None,
             ready: VecDeque::new(),
@@ -232,15 +235,19 @@ impl<E: Engine> ReplicaHost<E> {
         self.engine.order_echo(order)
     }
 
-    /// Has the engine transfer the lead in the next step, to this replica or to any.
+    /// Has the engine transfer the lead, to this replica or to any. The effects leave with those of the next step.
     ///
     /// # Errors
     /// As [`Engine::order_transfer`].
     pub fn order_transfer(&mut self, to: Option<ReplicaId>) -> Result<(), TransferRefusal> {
-        self.engine.order_transfer(to)?;
-        if to.is_none() || to != self.engine.status().primary {
-            self.handle(ReplicaEvent::Input(Input::TransferLeadership));
+        if self.ended {
+            return Err(TransferRefusal::NotLeading);
         }
+        // Earlier inputs come first: a vote to end leases must reach the engine in the view that it was cast in.
+        for input in self.inputs.drain(..) {
+            self.emitted.append(&mut self.engine.handle(input));
+        }
+        self.emitted.append(&mut self.engine.order_transfer(to)?);
         Ok(())
     }
 
@@ -267,7 +274,7 @@ impl<E: Engine> ReplicaHost<E> {
             let (monotonic_ms, wall) = *now.insert(read());
             Input::Tick { monotonic_ms, wall }
         });
-        let mut effects = Vec::new();
+        let mut effects = std::mem::take(&mut self.emitted);
         for input in self.inputs.drain(..).chain(tick) {
             effects.append(&mut self.engine.handle(input));
         }

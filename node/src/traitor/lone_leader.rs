@@ -83,7 +83,10 @@ impl Engine for LoneLeader {
         self.raft.compare_headers(header_at);
     }
 
-    fn order_transfer(&mut self, to: Option<ReplicaId>) -> Result<(), TransferRefusal> {
+    fn order_transfer(
+        &mut self,
+        to: Option<ReplicaId>,
+    ) -> Result<Vec<Effect<Message>>, TransferRefusal> {
         self.raft.order_transfer(to)
     }
 

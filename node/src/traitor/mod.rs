@@ -276,8 +276,11 @@ impl<E: Honest> Engine for Traitor<E> {
         self.honest.compare_headers(header_at);
     }
 
-    fn order_transfer(&mut self, to: Option<ReplicaId>) -> Result<(), TransferRefusal> {
-        self.honest.order_transfer(to)
+    fn order_transfer(
+        &mut self,
+        to: Option<ReplicaId>,
+    ) -> Result<Vec<Effect<Self::Message>>, TransferRefusal> {
+        self.honest.order_transfer(to).map(|effects| self.rewrite(effects))
     }
 
     fn is_handing_over(&self) -> bool {

@@ -127,8 +127,11 @@ impl<E: Engine> Engine for Counted<E> {
         self.engine.order_echo(order)
     }
 
-    fn order_transfer(&mut self, to: Option<ReplicaId>) -> Result<(), TransferRefusal> {
-        self.engine.order_transfer(to)
+    fn order_transfer(
+        &mut self,
+        to: Option<ReplicaId>,
+    ) -> Result<Vec<Effect<E::Message>>, TransferRefusal> {
+        self.engine.order_transfer(to).inspect(|effects| self.order.lock().emitted(effects))
     }
 
     fn is_handing_over(&self) -> bool {

@@ -429,8 +429,12 @@ impl Engine for Raft {
         }
     }
 
-    fn order_transfer(&mut self, to: Option<ReplicaId>) -> Result<(), TransferRefusal> {
-        self.on_transfer_order(to)
+    fn order_transfer(
+        &mut self,
+        to: Option<ReplicaId>,
+    ) -> Result<Vec<Effect<Message>>, TransferRefusal> {
+        self.on_transfer_order(to)?;
+        Ok(if to == Some(self.id) { Vec::new() } else { self.handle(Input::TransferLeadership) })
     }
 
     fn is_handing_over(&self) -> bool {

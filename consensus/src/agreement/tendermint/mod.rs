@@ -245,7 +245,10 @@ impl Engine for Tendermint {
         self.core.on_echo_order(order)
     }
 
-    fn order_transfer(&mut self, _: Option<ReplicaId>) -> Result<(), TransferRefusal> {
+    fn order_transfer(
+        &mut self,
+        _: Option<ReplicaId>,
+    ) -> Result<Vec<Effect<Message>>, TransferRefusal> {
         Err(TransferRefusal::NotLeading)
     }
 

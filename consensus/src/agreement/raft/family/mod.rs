@@ -153,8 +153,16 @@ impl Engine for Family {
         self.raft.observe_links(links);
     }
 
-    fn order_transfer(&mut self, to: Option<ReplicaId>) -> Result<(), TransferRefusal> {
-        self.raft.order_transfer(to)
+    fn order_transfer(
+        &mut self,
+        to: Option<ReplicaId>,
+    ) -> Result<Vec<Effect<Message>>, TransferRefusal> {
+        self.raft.on_transfer_order(to)?;
+        Ok(if to == Some(self.raft.id) {
+            Vec::new()
+        } else {
+            self.handle(Input::TransferLeadership)
+        })
     }
 
     fn is_handing_over(&self) -> bool {
