@@ -29,8 +29,7 @@ groups:
             the replica, silence this for a day.
 
       - alert: ConclaveQuorumLost
-        # Replicas of earlier releases export only their connections.
-        expr: (conclave_voters_available or conclave_peers_up + 1) < conclave_quorum
+        expr: conclave_voters_available < conclave_quorum
         for: 30s
         labels: { severity: critical }
         annotations:

@@ -56,7 +56,7 @@ tests:
           - { labels: 'ALERTS{alertname="ConclaveReplicaDown", alertstate="firing", job="conclave", instance="a", severity="critical"}', value: 1 }
   - interval: 15s
     input_series:
-      - { series: 'conclave_peers_up{instance="a"}', values: '3x4 1x8' }
+      - { series: 'conclave_voters_available{instance="a"}', values: '4x4 2x8' }
       - { series: 'conclave_quorum{instance="a"}', values: '3x20' }
     promql_expr_test:
       - expr: ALERTS{alertname="ConclaveQuorumLost", alertstate="firing"}
@@ -219,7 +219,7 @@ tests:
   - interval: 15s
     input_series:
       - { series: 'up{job="conclave",instance="a"}', values: '1x240' }
-      - { series: 'conclave_peers_up{instance="a"}', values: '3x240' }
+      - { series: 'conclave_voters_available{instance="a"}', values: '4x240' }
       - { series: 'conclave_quorum{instance="a"}', values: '3x240' }
       - { series: 'conclave_pending_requests{instance="a"}', values: '4x240' }
       - { series: 'conclave_blocks_total{instance="a"}', values: '0+900x240' }

@@ -23,7 +23,6 @@ use conclave_crypto::framing::{
     CloseCode, FRAME_HEADER, FrameAssembler, Hello, PROTOCOL_VERSION, Role, frame_header,
 };
 use conclave_crypto::tls::SERVER_NAME;
-use conclave_crypto::versions::{Capability, Version, WireProtocol};
 use parking_lot::{Mutex, MutexGuard};
 use quinn::{Connection, ConnectionError, RecvStream, SendStream};
 use rand::RngExt as _;
@@ -112,7 +111,7 @@ impl Down {
 #[derive(Debug)]
 pub(crate) enum Inbound {
     /// Frames can be sent, on a connection with this version and round-trip time.
-    Connected(ReplicaId, Version, Duration),
+    Connected(ReplicaId, Duration),
     /// The replica has accepted the hello.
     Accepted,
     /// The connection ended, or could not be made.
@@ -346,7 +345,9 @@ async fn connect(
         let neither =
             answer.is_err_and(|error| TlsRefusal::of(&error) == Some(TlsRefusal::Protocol));
         let reason = if neither {
-            format!("{who} speaks no protocol that this client speaks; run compatible releases")
+            format!(
+                "{who} speaks no protocol that this client speaks; if that replica is older than release 0.8, upgrade it to 0.8 or later"
+            )
         } else {
             format!(
                 "{who} is where replicas listen for each other, not for clients: its `address` and \
@@ -438,15 +439,13 @@ async fn serve(
     queue: &Queue,
     inbound: &Reporter,
 ) -> Result<Down, Down> {
-    let (replica, version) = (target.replica, WireProtocol::Client.version(&connection));
+    let replica = target.replica;
     let connected = || {
         *queue.lock() = Waiting { open: true, ..Waiting::default() };
-        inbound.report(Inbound::Connected(replica, version, connection.rtt().min(CONNECT_TIME)))
+        inbound.report(Inbound::Connected(replica, connection.rtt().min(CONNECT_TIME)))
     };
-    // A replica that keeps refusing must not seem connected at each attempt. And the mere connection of an earlier release counts as
-    // its word that there are no seals.
-    let sends_early = is_first && version.supports(Capability::Seals);
-    if sends_early {
+    // A replica that keeps refusing must not seem connected at each attempt.
+    if is_first {
         connected().await;
     }
     let mut writing = pin!(write(&mut send, queue));
@@ -456,10 +455,10 @@ async fn serve(
         tokio::select! {
             accepted = &mut hello => accepted.map(|()| None)?,
             // The hello's error explains more.
-            fault = &mut writing, if sends_early => hello.await.map(|()| Some(fault))?,
+            fault = &mut writing, if is_first => hello.await.map(|()| Some(fault))?,
         }
     };
-    if !sends_early {
+    if !is_first {
         connected().await;
     }
     inbound.report(Inbound::Accepted).await;

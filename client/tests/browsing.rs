@@ -48,7 +48,7 @@ fn transaction(words: &str) -> Transaction {
 
 /// A key with two earlier lives, the second of them in the block that creates the present one.
 fn cluster() -> Sequencer {
-    let cluster = Sequencer::with_releases([Mode::Correct; 4], ReplicaId(0));
+    let cluster = Sequencer::start([Mode::Correct; 4]);
     write(&cluster, &[&["a b"], &["-"], &["c", "- one"], &["two"], &["?", "three"], &["four"]]);
     cluster
 }
@@ -236,26 +236,4 @@ fn a_history_includes_the_changes_that_share_a_block_with_its_read() {
         });
         assert_eq!((history.version, history.current.len() as u64), (version, version), "{words}");
     }
-}
-
-#[test]
-fn replicas_of_an_older_release_get_one_sentence_and_no_request() {
-    let cluster = Sequencer::with_releases([Mode::Correct; 4], ReplicaId(4));
-    let commands: [&[&str]; 4] = [
-        &["history", "k"],
-        &["block", "1"],
-        &["receipt", "get", "k", "--out", "-"],
-        &["evidence", "get", "0", "--out", "-"],
-    ];
-    for command in commands {
-        let output = run(&cluster, command);
-        assert_eq!(output.status.code(), Some(1));
-        assert!(stderr(&output).contains("older release"), "{}", stderr(&output));
-        assert_eq!(stderr(&output).lines().count(), 1);
-    }
-    assert!(cluster.ordered().is_empty());
-    // Two upgraded replicas of four are enough for proofs.
-    let cluster = Sequencer::start([Mode::Correct; 4]);
-    write(&cluster, &[&["one"], &["two"]]);
-    assert_eq!(json(&run(&cluster, &["history", "k", "-w", "json"]))["mark"], "proven");
 }

@@ -4,13 +4,12 @@ use crate::sequencer;
 
 use conclave_client::{Client, ClientError, Swapped};
 use conclave_config::ExitCode;
-use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::clients::receipt::Receipt;
 use conclave_consensus::common::message::RequestBody;
 use conclave_consensus::common::types::SessionId;
 use conclave_consensus::execution::kv::{Operation, Transaction};
 use conclave_crypto::keys::SecretKey;
-use sequencer::{FIRST_OF_TODAY, Mode, Sequencer};
+use sequencer::{Mode, Sequencer};
 use std::time::Duration;
 
 const CORRECT: [Mode; 4] = [Mode::Correct; 4];
@@ -141,19 +140,6 @@ fn a_client_may_wait_for_ever() {
         client.put(b"k", b"v").await.unwrap();
         assert_eq!(client.get(b"k").await.unwrap().0.unwrap().value, b"v");
         assert_eq!(client.status(Duration::MAX).await.unwrap().len(), 4);
-        client.close().await;
-    });
-}
-
-/// During an upgrade from the first release, whose replicas order every read.
-#[test]
-fn a_stale_read_is_ordered_if_too_few_replicas_answer_reads() {
-    let cluster = Sequencer::start([Mode::Correct, Mode::Correct, Mode::Absent, Mode::Absent]);
-    run(async {
-        let client = Client::connect(cluster.home(0)).unwrap();
-        client.put(b"k", b"v").await.unwrap();
-        let stale = client.clone().with_consistency(Consistency::Stale);
-        assert_eq!(stale.get(b"k").await.unwrap().0.unwrap().value, b"v");
         client.close().await;
     });
 }
@@ -416,8 +402,7 @@ fn replicas_of_the_first_release_answer_beside_those_of_today_and_tell_no_detail
         assert_eq!(rows.len(), 4);
         for row in rows {
             assert!(row.replica.status.is_ok(), "{row:?}");
-            let today = row.replica.member.id >= FIRST_OF_TODAY;
-            assert_eq!(row.details.is_some(), today, "{row:?}");
+            assert!(row.details.is_some(), "{row:?}");
         }
     });
 }

@@ -9,7 +9,6 @@ use conclave_consensus::agreement::pbft::message::Message;
 use conclave_consensus::common::message::{Batch, Change, Configure};
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::common::version::{ClusterVersion, Switch};
-use conclave_crypto::versions::Feature;
 use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -74,16 +73,6 @@ fn a_replica_before_the_first_switch_charges_no_peer_for_the_consent_of_a_later_
     let mut later = network.consent_of(0, &[]);
     (later.value.replica, later.value.version) = (ReplicaId(4), ClusterVersion::THIRD);
     assert_eq!(decode(&network, 0, &Message::Consents(vec![later])), Err(Reject::Known));
-}
-
-#[test]
-fn released_replicas_are_sent_no_consent_and_no_switch() {
-    let network = started(3);
-    let consents = Message::Consents(vec![network.consent_of(0, &[])]);
-    for message in [consents, proposal(&network, switch(&network, &[0, 1, 2], &[3]))] {
-        assert_eq!(Pbft::feature(&message), Some(Feature::Governance));
-    }
-    assert_eq!(Pbft::feature(&proposal(&network, network.rejoin(2, 0, 1))), None);
 }
 
 #[test]

@@ -5,10 +5,10 @@
 //! that speak this version. So replicas and clients of different releases work together.
 //!
 //! Each end offers its versions in the TLS handshake (ALPN, RFC 7301), the newest first, and the accepting end chooses the
-//! newest that both have. The first release offers version 1 alone.
+//! newest that both have. The [oldest](WireProtocol::oldest) are those of release 0.8.
 //!
-//! To add one: name it in [`Capability`], append it to its protocol's line in `WireProtocol::added`, and ask
-//! [`Version::supports`] before sending what it is about. [`Feature`] has the additions up to release 0.5, and cannot grow.
+//! To add a capability: name it in [`Capability`], append it to its protocol's list in `WireProtocol::added`, and ask
+//! [`Version::supports`] before sending what it is about.
 
 use std::fmt;
 
@@ -21,113 +21,64 @@ pub enum WireProtocol {
     Client,
 }
 
-/// The earlier name of [`WireProtocol`].
-pub use self::WireProtocol as Protocol;
-
-/// An addition to a protocol after its first version.
+/// An addition to a protocol after its oldest version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Feature {
-    /// A replica sends details with its answer to a client's question for its status.
-    StatusDetails,
-    /// A replica answers reads that are not ordered.
-    Reads,
-    /// A client may say that it needs no signatures.
-    UnsignedAnswers,
-    /// A leader answers reads by its lease.
-    Leases,
-    /// A replica serves whole subtrees of a state's trie, and rows in the order of their keys.
-    BulkTransfer,
-    /// A replica relays consents, and understands the changes of cluster version 2.
-    Governance,
-    /// A replica executes cluster version 3, or halts at the switch to it.
-    ClusterVersion3,
-    /// A replica serves blocks, the changes of keys and evidence files to clients.
-    Browsing,
-    /// A replica announces epochs to a client that asks for it, and accepts a hello that names no replica.
-    Epochs,
-    /// A replica answers batches of reads and names its voters, so that a quorum's replies make a linearizable read.
-    QuorumReads,
-    /// A replica decodes requests that share a signature.
-    Bundles,
-    /// A replica serves pages at a revision, feeds of changes and the timers of leases.
-    Coordination,
-    /// A replica proves rows of its certified state, and serves runs of headers.
-    StateProofs,
-}
-
-/// An addition to a protocol, of any release.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Capability {
-    /// An addition up to release 0.5.
-    Feature(Feature),
-    /// A replica executes cluster version 4, or halts at the switch to it.
-    ClusterVersion4,
-    /// A replica announces the list of sealed prefixes to a client.
-    Seals,
-    /// A replica executes cluster version 5, or halts at the switch to it.
-    ClusterVersion5,
-    /// A replica serves the rows and the changes of a range of keys at any height.
-    Past,
     /// A replica announces the applications' versions and the expelled organizations together with the seals.
     InForce,
 }
 
-impl From<Feature> for Capability {
-    fn from(feature: Feature) -> Self {
-        Self::Feature(feature)
-    }
-}
-
 impl WireProtocol {
-    /// The capabilities that versions added, one for each version from the second on.
-    const fn added(self) -> &'static [Capability] {
-        match self {
-            Self::Peer => &[
-                Capability::Feature(Feature::BulkTransfer),
-                Capability::Feature(Feature::Governance),
-                Capability::Feature(Feature::ClusterVersion3),
-                Capability::ClusterVersion4,
-                Capability::ClusterVersion5,
-            ],
-            Self::Client => &[
-                Capability::Feature(Feature::StatusDetails),
-                Capability::Feature(Feature::Reads),
-                Capability::Feature(Feature::UnsignedAnswers),
-                Capability::Feature(Feature::Leases),
-                Capability::Feature(Feature::Browsing),
-                Capability::Feature(Feature::Epochs),
-                Capability::Feature(Feature::QuorumReads),
-                Capability::Feature(Feature::Bundles),
-                Capability::Feature(Feature::Coordination),
-                Capability::Feature(Feature::StateProofs),
-                Capability::Seals,
-                Capability::Past,
-                Capability::InForce,
-            ],
-        }
-    }
-
-    const fn name(self) -> &'static str {
-        match self {
-            Self::Peer => "conclave-peer",
-            Self::Client => "conclave-client",
-        }
-    }
-
     /// All versions that this build speaks, the newest first.
     pub fn versions(self) -> impl Iterator<Item = Version> {
         (0..=self.added().len()).rev().map(move |added| Version { protocol: self, added })
     }
 
-    /// The version of the first release.
-    pub const fn first(self) -> Version {
+    /// The oldest version that this build speaks.
+    pub const fn oldest(self) -> Version {
         Version { protocol: self, added: 0 }
     }
 
     /// The newest version that this build speaks.
     pub const fn newest(self) -> Version {
         Version { protocol: self, added: self.added().len() }
+    }
+
+    /// The sentence with which a replica closes the connection of a program that speaks only older versions. Both ends show it.
+    pub const fn upgrade_advice(self) -> &'static str {
+        match self {
+            Self::Peer => {
+                "a replica older than release 0.8 cannot connect to one that is newer than 0.8: upgrade all replicas to 0.8 \
+                 first, or stop them all and start the new release on their homes"
+            }
+            Self::Client => {
+                "the client is too old for this replica: upgrade it to release 0.8 or later"
+            }
+        }
+    }
+
+    /// The capabilities, one for each version after the oldest.
+    const fn added(self) -> &'static [Capability] {
+        match self {
+            Self::Peer => &[],
+            Self::Client => &[Capability::InForce],
+        }
+    }
+
+    /// The number of the oldest version. Whoever drops a version from [`Self::added`] raises it, so that no number changes.
+    const fn oldest_number(self) -> usize {
+        match self {
+            Self::Peer => 6,
+            Self::Client => 13,
+        }
+    }
+
+    /// The name in ALPN of the version with this number.
+    pub(crate) fn name(self, number: usize) -> String {
+        match self {
+            Self::Peer => format!("conclave-peer/{number}"),
+            Self::Client => format!("conclave-client/{number}"),
+        }
     }
 }
 
@@ -140,75 +91,31 @@ pub struct Version {
 }
 
 impl Version {
-    /// Whether the feature may be used.
-    pub fn has(self, feature: Feature) -> bool {
-        self.supports(feature.into())
-    }
-
     /// Whether the capability may be used.
     pub fn supports(self, capability: Capability) -> bool {
         self.protocol.added()[..self.added].contains(&capability)
-    }
-
-    /// Whether a connection of this version may carry a message that needs this feature, or none.
-    pub fn carries(self, feature: Option<Feature>) -> bool {
-        feature.is_none_or(|feature| self.has(feature))
-    }
-
-    /// Its number, from 1 on.
-    pub fn number(self) -> usize {
-        1 + self.added
     }
 }
 
 impl fmt::Display for Version {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "{}/{}", self.protocol.name(), self.number())
+        out.write_str(&self.protocol.name(self.protocol.oldest_number() + self.added))
     }
 }
 
-#[cfg(all(test, feature = "quic"))]
+#[cfg(test)]
 mod tests {
     use super::*;
-    use crate::quic::framing::{ALPN_CLIENT, ALPN_PEER};
 
     #[test]
-    fn the_first_version_is_always_offered_last_under_the_name_that_the_first_release_knows() {
-        for (protocol, first) in
-            [(WireProtocol::Peer, ALPN_PEER), (WireProtocol::Client, ALPN_CLIENT)]
-        {
-            let last = protocol.versions().last().expect("there is a first version");
-            assert_eq!(last.to_string().as_bytes(), first);
-            let numbers: Vec<usize> = protocol.versions().map(Version::number).collect();
-            assert!(numbers.is_sorted_by(|newer, older| *newer == older + 1), "{numbers:?}");
-        }
-    }
-
-    #[test]
-    fn the_first_version_between_replicas_carries_only_messages_without_a_feature() {
-        let (first, newest) = (WireProtocol::Peer.first(), WireProtocol::Peer.newest());
-        assert!(first.carries(None) && newest.carries(None));
-        assert!(!first.carries(Some(Feature::BulkTransfer)));
-        assert!(newest.carries(Some(Feature::BulkTransfer)));
-    }
-
-    #[test]
-    fn a_protocol_version_has_its_own_features_and_those_of_earlier_versions() {
-        for (feature, since) in [
-            (Feature::StatusDetails, 2),
-            (Feature::Reads, 3),
-            (Feature::UnsignedAnswers, 4),
-            (Feature::Leases, 5),
-            (Feature::Browsing, 6),
-            (Feature::Epochs, 7),
-            (Feature::QuorumReads, 8),
-            (Feature::Bundles, 9),
-            (Feature::Coordination, 10),
-            (Feature::StateProofs, 11),
-        ] {
-            let has = |version: Version| version.has(feature);
-            assert!(WireProtocol::Client.versions().all(|it| has(it) == (it.number() >= since)));
-            assert!(!WireProtocol::Peer.versions().any(has), "it belongs to another protocol");
-        }
+    fn each_version_keeps_its_name_and_its_capabilities() {
+        let versions = WireProtocol::Peer.versions().chain(WireProtocol::Client.versions());
+        let described = versions.map(|it| (it.to_string(), it.supports(Capability::InForce)));
+        let expected = [
+            ("conclave-peer/6", false),
+            ("conclave-client/14", true),
+            ("conclave-client/13", false),
+        ];
+        assert_eq!(Vec::from_iter(described), expected.map(|(name, has)| (name.to_owned(), has)));
     }
 }

@@ -6,11 +6,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use conclave_crypto::framing::ALPN_CLIENT;
 use conclave_crypto::tls::{
     Alpn, SERVER_NAME, client_config, from_spki, peer_key, server_config, spki,
 };
-use conclave_crypto::versions::{Feature, WireProtocol};
+use conclave_crypto::versions::WireProtocol;
 use conclave_crypto::{PublicKey, SecretKey};
 use quinn::{ConnectionError, Endpoint};
 use rustls::client::AlwaysResolvesClientRawPublicKeys;
@@ -180,14 +179,15 @@ async fn a_client_that_speaks_another_protocol_is_refused() {
 
 #[tokio::test]
 async fn two_releases_speak_the_newest_version_that_both_have_and_both_ends_know_it() {
-    let first = Alpn::from(ALPN_CLIENT);
-    let today = Alpn::from(WireProtocol::Client);
-    let newest = WireProtocol::Client.versions().next().unwrap();
+    let [of_0_7, of_0_8] = [b"conclave-client/1".as_slice(), b"conclave-client/13"].map(Alpn::from);
+    let (today, accepting) = (WireProtocol::Client.into(), Alpn::accepting(WireProtocol::Client));
+    let (oldest, newest) = (WireProtocol::Client.oldest(), WireProtocol::Client.newest());
     for (client, server, spoken) in [
-        (&today, &today, newest.number()),
-        (&first, &today, 1),
-        (&today, &first, 1),
-        (&first, &first, 1),
+        (&today, &accepting, Some(newest)),
+        (&accepting, &accepting, Some(newest)),
+        (&of_0_8, &accepting, Some(oldest)),
+        (&today, &of_0_8, Some(oldest)),
+        (&of_0_7, &accepting, None),
     ] {
         let allowed = Arc::new(|_: &PublicKey| true);
         let accepting = server_config(&key(1), allowed, server.clone()).unwrap();
@@ -201,8 +201,8 @@ async fn two_releases_speak_the_newest_version_that_both_have_and_both_ends_know
         let (accepted, connected) = tokio::time::timeout(DEADLINE, both).await.unwrap();
         for end in [accepted, connected] {
             let version = WireProtocol::Client.version(&end);
-            assert_eq!(version.number(), spoken, "{client:?} to {server:?}");
-            assert_eq!(version.has(Feature::StatusDetails), spoken > 1);
+            let version = (!WireProtocol::Client.is_outdated(&end)).then_some(version);
+            assert_eq!(version, spoken, "{client:?} to {server:?}");
         }
     }
 }

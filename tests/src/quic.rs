@@ -2,9 +2,7 @@
 
 use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::Digest;
-use conclave_crypto::framing::{
-    ALPN_CLIENT, CloseCode, Hello, PROTOCOL_VERSION, Role, frame_header,
-};
+use conclave_crypto::framing::{CloseCode, Hello, PROTOCOL_VERSION, Role, frame_header};
 use conclave_crypto::keys::{PublicKey, SecretKey};
 use conclave_crypto::tls;
 use conclave_crypto::transport_limits::TransportLimits;
@@ -79,9 +77,8 @@ impl RawConnection {
         expected: PublicKey,
     ) -> Result<Self, ConnectionError> {
         let config = match to {
-            // A cluster that has switched refuses peers of the first version.
             To::Peers => tls::client_config(key, expected, WireProtocol::Peer),
-            To::Clients => tls::client_config(key, expected, ALPN_CLIENT),
+            To::Clients => tls::client_config(key, expected, WireProtocol::Client),
         };
         let mut config = config.expect("our own key");
         let limits = match to {

@@ -3,7 +3,7 @@
 
 use crate::Cluster;
 use crate::quic::{RawConnection, To, frame};
-use conclave_consensus::clients::frames::client_wire::{ClientFrame, NodeFrame};
+use conclave_consensus::clients::frames::client_wire::{ClientFrame, NodeFrame, StatusDetails};
 use conclave_consensus::clients::frames::seal_wire;
 use conclave_consensus::common::message::{Request, RequestBody, SignedRequest};
 use conclave_consensus::common::wire;
@@ -62,13 +62,13 @@ impl RawClient {
         self.send.write_all(&bytes).await.expect("the replica reads");
     }
 
-    /// Receives the replica's next frame that is not an announcement of the seals.
+    /// Receives the replica's next frame that is neither an announcement of the seals nor the details of a status.
     ///
     /// # Panics
     /// If none comes in time, or the bytes are no valid frame.
     pub async fn answer(&mut self) -> NodeFrame {
         let mut payload = next(&mut self.receive).await;
-        while seal_wire::is_in(&payload) {
+        while seal_wire::is_in(&payload) || StatusDetails::is_in(&payload) {
             payload = next(&mut self.receive).await;
         }
         wire::decode(&payload, wire::FRAME_BYTES_MAX).expect("a frame of a replica")

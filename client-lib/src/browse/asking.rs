@@ -129,9 +129,6 @@ impl Browser {
     /// The error after no replica replied at all.
     pub(super) fn unreachable(&self) -> BrowseError {
         let failures = self.core.failures.values();
-        if failures.clone().any(|why| matches!(why, NoReply::OlderRelease)) {
-            return BrowseError::OlderRelease;
-        }
         let rejections = failures.filter_map(|why| {
             let NoReply::Down(rejection) = why else { return None };
             rejection.clone()
@@ -264,7 +261,6 @@ async fn persist<T>(
                     return Err(NoReply::Down(Some((reason, cause.is_foreign()))));
                 }
                 Err(NotAsked::Down(_)) => return Err(lost()),
-                Err(NotAsked::OlderRelease) => return Err(NoReply::OlderRelease),
             }
         }
     };

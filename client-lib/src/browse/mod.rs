@@ -40,7 +40,7 @@ pub use conclave_consensus::execution::past::{Page as PastPage, Selection};
 pub use endorsing::{Comparison, Endorsement};
 pub use history::{Change, EarlierLives, Gap, History, HistoryCursor, HistoryOptions};
 pub use moments::Located;
-pub use receipts::{FetchedReceipt, ReceiptVersion};
+pub use receipts::FetchedReceipt;
 pub use state_proofs::Unanchored;
 
 use crate::own_replicas;
@@ -122,11 +122,6 @@ pub enum BrowseError {
     /// The key, version or evidence does not exist, and the text says which.
     #[error("{0}")]
     NotFound(String),
-    /// No replica that can be reached knows these queries.
-    #[error(
-        "the replicas run an older release, which does not serve blocks, histories or evidence; upgrade them first"
-    )]
-    OlderRelease,
     /// Too few replicas gave a usable reply, and the text says why.
     #[error("{0}")]
     Unavailable(String),
@@ -138,7 +133,7 @@ impl BrowseError {
     pub fn exit_code(&self) -> ExitCode {
         match self {
             Self::Client(error) => error.exit_code(),
-            Self::NoBlock { .. } | Self::NotFound(_) | Self::OlderRelease => ExitCode::Error,
+            Self::NoBlock { .. } | Self::NotFound(_) => ExitCode::Error,
             Self::Unavailable(_) => ExitCode::Unreachable,
         }
     }

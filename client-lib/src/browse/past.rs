@@ -112,9 +112,7 @@ impl Browser {
     /// The error after too few replicas have given a part of the past. It says who else may have that.
     pub(super) fn past_unavailable(&self, what: &str) -> BrowseError {
         let has = |test: fn(&NoReply) -> bool| self.core.failures.values().any(test);
-        let first = if has(|why| matches!(why, NoReply::OlderRelease)) {
-            "upgrade the replicas, or "
-        } else if has(|why| matches!(why, NoReply::Indexing(..))) {
+        let first = if has(|why| matches!(why, NoReply::Indexing(..))) {
             "try again later or with a longer --timeout, or "
         } else if has(|why| matches!(why, NoReply::Unavailable(Unavailable::Behind(_)))) {
             "try again later, or "

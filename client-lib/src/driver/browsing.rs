@@ -6,7 +6,6 @@ use conclave_consensus::clients::frames::past_wire;
 use conclave_consensus::common::membership::Member;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::PublicKey;
-use conclave_crypto::versions::Capability;
 use std::collections::BTreeMap;
 use tokio::sync::oneshot;
 
@@ -43,8 +42,6 @@ pub(crate) enum NotAsked {
     Connecting,
     /// There is no connection.
     Down(Down),
-    /// The replica runs a release that does not know these queries.
-    OlderRelease,
 }
 
 /// The queries in flight, by the replica's key and token. Each has a caller that waits, or is removed with the next query.
@@ -78,13 +75,8 @@ impl Driver {
         let left =
             || NotAsked::Down(Down::Lost("its key is no longer that of a member".to_owned()));
         let replica = self.replicas.get(&id).filter(|it| it.member.key == key).ok_or_else(left)?;
-        let down = || replica.down.clone().map_or(NotAsked::Connecting, NotAsked::Down);
-        let needed = match &query {
-            AnyQuery::Browse(query) => query.feature().into(),
-            AnyQuery::Past(_) => Capability::Past,
-        };
-        if !self.core.version(id).ok_or_else(down)?.supports(needed) {
-            return Err(NotAsked::OlderRelease);
+        if !self.core.connected().any(|it| it == id) {
+            return Err(replica.down.clone().map_or(NotAsked::Connecting, NotAsked::Down));
         }
         let token = self.take_token();
         let frame = match query {

@@ -45,8 +45,7 @@ pub(crate) struct Read {
     pub(crate) operations: Vec<u8>,
     pub(crate) called: Instant,
     pub(crate) deadline: Instant,
-    /// Gets `None` if the read has to be ordered: too few replicas answer reads, as those of the first release do not, no
-    /// quorum agrees, or this client cannot connect to the leader.
+    /// Gets `None` if the read has to be ordered: no quorum agrees, or this client cannot connect to the leader.
     pub(crate) reply: oneshot::Sender<Result<Option<State>, ClientError>>,
 }
 

@@ -61,12 +61,12 @@ impl Driver {
         let now = Instant::now();
         match event {
             Inbound::Accepted => replica.heard = Some(now),
-            Inbound::Connected(id, version, round_trip) => {
+            Inbound::Connected(id, round_trip) => {
                 debug!(replica = id.0, "connected");
                 (replica.details, replica.down, replica.round_trip) =
                     (None, None, Some(round_trip));
                 self.core.set_round_trip(self.round_trip().as_millis() as u64);
-                self.core.on_connected(id, version, self.ms_at(now));
+                self.core.on_connected(id, self.ms_at(now));
                 self.carry_out();
                 self.ask_status_again(id);
             }

@@ -4,7 +4,6 @@
 use conclave_consensus::clients::frames::read_wire::{self, Answer, Consistency, Question};
 use conclave_consensus::common::outcome::{Found, State};
 use conclave_consensus::common::types::ReplicaId;
-use conclave_crypto::versions::Feature;
 use std::collections::BTreeMap;
 use tokio::sync::mpsc;
 
@@ -26,9 +25,7 @@ impl Driver {
         let token = self.take_token();
         let consistency = Consistency::Stale;
         let frame = read_wire::encode(&Question { token, consistency, operations });
-        let is_able =
-            |id: &ReplicaId| self.core.version(*id).is_some_and(|it| it.has(Feature::Coordination));
-        for id in Vec::from_iter(self.core.connected().filter(is_able)) {
+        for id in Vec::from_iter(self.core.connected()) {
             self.surveys.insert((id, token), replies.clone());
             self.queue(id, &frame, None);
         }

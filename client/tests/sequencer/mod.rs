@@ -30,21 +30,21 @@ use conclave_consensus::execution::executor::Executor;
 use conclave_consensus::execution::memory_storage::MemoryStorage;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::framing::{
-    ALPN_CLIENT, CloseCode, FrameAssembler, Hello, PROTOCOL_VERSION, Role, frame_header,
+    CloseCode, FrameAssembler, Hello, PROTOCOL_VERSION, Role, frame_header,
 };
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::tls::{Alpn, peer_key, server_config};
 use conclave_crypto::transport_limits::TransportLimits;
-use conclave_crypto::versions::{Capability, Feature, WireProtocol};
+use conclave_crypto::versions::{Capability, WireProtocol};
 use echo::StoreWithEcho;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::{SystemTime, UNIX_EPOCH};
 use tokio::sync::mpsc;
 
-/// The first replica that speaks today's protocol with clients. Those below it speak that of the
-/// first release.
-pub(crate) const FIRST_OF_TODAY: ReplicaId = ReplicaId(2);
+/// The first replica that speaks today's protocol with clients. Those below it speak that of
+/// release 0.8.
+const FIRST_OF_TODAY: ReplicaId = ReplicaId(2);
 
 /// The behaviour of a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -100,11 +100,6 @@ pub(crate) struct Sequencer {
 
 impl Sequencer {
     pub(crate) fn start(modes: [Mode; 4]) -> Self {
-        Self::with_releases(modes, FIRST_OF_TODAY)
-    }
-
-    /// As [`Self::start`], with another first replica that speaks today's protocol.
-    pub(crate) fn with_releases(modes: [Mode; 4], first_of_today: ReplicaId) -> Self {
         let network = Network::take();
         let host = network.host(0);
         let directory = tempfile::tempdir().unwrap();
@@ -147,9 +142,12 @@ impl Sequencer {
                     let clients: BTreeSet<ClientId> =
                         genesis.clients.iter().map(|client| client.key).collect();
                     let allowed = Arc::new(move |key: &ClientId| clients.contains(key));
-                    let today = id >= first_of_today;
-                    let alpn: Alpn =
-                        if today { WireProtocol::Client.into() } else { ALPN_CLIENT.into() };
+                    let today = id >= FIRST_OF_TODAY;
+                    let alpn: Alpn = if today {
+                        WireProtocol::Client.into()
+                    } else {
+                        b"conclave-client/13".into()
+                    };
                     let mut config = server_config(&key, allowed, alpn).unwrap();
                     config.transport_config(TransportLimits::node().config());
                     let member = genesis.membership.member(id).unwrap();
@@ -217,7 +215,6 @@ async fn serve(
 ) {
     let client = peer_key(&connection).unwrap();
     let version = WireProtocol::Client.version(&connection);
-    let details = version.has(Feature::StatusDetails);
     let Ok((mut send, mut receive)) = connection.accept_bi().await else { return };
     let mut hello = [0; 4 + Hello::SIZE];
     receive.read_exact(&mut hello).await.unwrap();
@@ -235,7 +232,7 @@ async fn serve(
     }
     let (out, mut outgoing) = mpsc::unbounded_channel::<Vec<u8>>();
     let _ = out.send(ours.encode().to_vec());
-    if version.supports(Capability::Seals) {
+    {
         let replica = &shared.lock().unwrap().replicas[usize::from(id.0)];
         if replica.mode != Mode::Rejoining {
             let _ = out.send(
@@ -282,7 +279,7 @@ async fn serve(
             continue;
         }
         let frames = frames.iter().map(|frame| wire::decode(frame, 4 << 20).unwrap()).collect();
-        shared.lock().unwrap().on_frames(id, &out, details, frames);
+        shared.lock().unwrap().on_frames(id, &out, frames);
     }
 }
 
@@ -310,7 +307,6 @@ impl Shared {
         &mut self,
         id: ReplicaId,
         out: &mpsc::UnboundedSender<Vec<u8>>,
-        details: bool,
         frames: Vec<ClientFrame>,
     ) {
         if !self.replicas[usize::from(id.0)].mode.answers() {
@@ -331,9 +327,7 @@ impl Shared {
                     }
                 }
                 ClientFrame::Status { token } => {
-                    if details {
-                        let _ = out.send(StatusDetails::default().encode());
-                    }
+                    let _ = out.send(StatusDetails::default().encode());
                     let status = Box::new(self.status(id));
                     let _ = out.send(wire::encode(&NodeFrame::Status { token, status }));
                 }

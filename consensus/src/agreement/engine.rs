@@ -21,7 +21,7 @@ use crate::common::types::{ClientId, Epoch, ReadToken, ReplicaId, Sequence, Sess
 use crate::common::version::Consent;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
-use conclave_crypto::versions::{Capability, Feature};
+use conclave_crypto::versions::Capability;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -587,8 +587,8 @@ pub struct EngineStatus {
     pub pending: usize,
     /// View changes since the start of the process. With PBFT, a primary's hand-over does not count.
     pub view_changes: u64,
-    /// The last time that this replica wanted to leave a view, and why. Not part of the encoding, which is that of the
-    /// first release.
+    /// The last time that this replica wanted to leave a view, and why. Not part of the encoding, which never
+    /// changes.
     #[serde(skip)]
     pub suspicion: Option<Suspicion>,
 }
@@ -705,14 +705,9 @@ pub trait Engine: Send + fmt::Display {
         Vec::new()
     }
 
-    /// The capability that a connection needs to carry this message; `None` if every release knows it. The message is not
+    /// The capability that a connection needs to carry this message; `None` if every wire version has it. The message is not
     /// sent to peers that lack the capability, so the protocol must work without it.
-    fn capability(message: &Self::Message) -> Option<Capability> {
-        Self::feature(message).map(Capability::from)
-    }
-
-    /// As [`Self::capability`], for the messages up to release 0.5. Senders ask that function instead.
-    fn feature(_message: &Self::Message) -> Option<Feature> {
+    fn capability(_message: &Self::Message) -> Option<Capability> {
         None
     }
 

@@ -5,16 +5,15 @@
 //! [`Switch`], which ends the epoch. The encodings here never change: a replica has to understand a switch to a version
 //! that it does not know.
 
-use super::kind;
 use super::membership::Member;
 use super::quorum::Faults;
 use super::types::ReplicaId;
-use super::wire;
+use super::{kind, wire};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::VerifyingKey;
 use conclave_crypto::mistake;
 use conclave_crypto::signature::{Signable, Signed};
-use conclave_crypto::versions::{Capability, Feature};
+use conclave_crypto::versions::Capability;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -39,24 +38,11 @@ impl ClusterVersion {
     /// The highest version that this build executes.
     pub const NEWEST: Self = Self::FIFTH;
 
-    /// The capability that a peer's connection must have while this version is in force.
+    /// The capability that a peer's connection must have while this version is in force. Every wire version of today comes from a
+    /// release that executes all cluster versions, so only the next one will need any.
     #[must_use]
     pub fn capability(self) -> Option<Capability> {
-        match self {
-            Self(..=3) => self.feature().map(Capability::from),
-            Self::FOURTH => Some(Capability::ClusterVersion4),
-            _ => Some(Capability::ClusterVersion5),
-        }
-    }
-
-    /// As [`Self::capability`], for the versions up to 3.
-    #[must_use]
-    pub fn feature(self) -> Option<Feature> {
-        match self {
-            Self(..=1) => None,
-            Self::GOVERNED => Some(Feature::Governance),
-            _ => Some(Feature::ClusterVersion3),
-        }
+        None
     }
 
     /// The reason with which a replica halts at a decided switch to this version.

@@ -98,7 +98,7 @@ impl<C: Copy + Ord> IngressHost<C> {
         self.seal_announcer.down(connection);
     }
 
-    /// Announces changes of the seals to a new connection that has the capability for it. Returns the frame to send to it now.
+    /// Announces changes of the seals to a new connection. Returns the frame to send to it now.
     #[must_use]
     pub fn follow_seals(&self, connection: C, has_in_force: bool) -> Option<Vec<u8>> {
         self.seal_announcer.follow(connection, has_in_force)
@@ -135,14 +135,12 @@ impl<C: Copy + Ord> IngressHost<C> {
     }
 
     /// Handles a frame of an authenticated client. Returns what to do, and what to charge the client for.
-    /// `has_reads` tells whether the connection's protocol version has reads that are not ordered.
     #[must_use]
     pub fn frame(
         &self,
         connection: C,
         client: ClientId,
         frame: &[u8],
-        has_reads: impl FnOnce() -> bool,
     ) -> (IngressOutput<C>, Option<Offence>) {
         if frame == epoch_wire::FOLLOW {
             let present = self.announcer.follow(connection);
@@ -155,7 +153,7 @@ impl<C: Copy + Ord> IngressHost<C> {
                 let spared = if configuration.is_governed() { GOVERNANCE_BYTES_MAX } else { 0 };
                 spared.max(configuration.limits.request_bytes_max as usize)
             });
-        let handled = if read_wire::is_in(frame) && has_reads() {
+        let handled = if read_wire::is_in(frame) {
             read_wire::decode(frame, limit)
                 .map(|question| (self.on_read(Read { connection, client, question }), None))
         } else {

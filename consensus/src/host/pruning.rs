@@ -177,7 +177,7 @@ impl<S: Storage> Pruner<S> {
                 return Ok(None);
             }
         }
-        // Earlier releases may run in a cluster that has not switched, and they rely on their peers' blocks.
+        // In cluster version 1 a replica may rely on its peers to have all blocks.
         if newest.height() < lowest || !registry::is_stored_governed(&*state.tables)? {
             return Ok(None);
         }

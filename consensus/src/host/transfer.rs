@@ -23,7 +23,6 @@ use crate::state_sync::{
 };
 use conclave_crypto::digest::Digest;
 use conclave_crypto::reached;
-use conclave_crypto::versions::{Feature, Version};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
@@ -133,8 +132,6 @@ pub struct TransferHost<S> {
     epochs: ProvenEpochs,
     /// The peers that can be asked.
     peers: BTreeSet<ReplicaId>,
-    /// The peers whose connections can carry ends of epochs. From the others only the engine gets them.
-    governed_peers: BTreeSet<ReplicaId>,
     serving: Serving<S>,
     fetch: StateFetch,
     filling: Filling<S>,
@@ -162,7 +159,6 @@ impl<S: Storage> TransferHost<S> {
             ledger: reader.clone(),
             epochs: ProvenEpochs::new(cluster, members.clone(), Arc::clone(&keys)),
             peers: BTreeSet::new(),
-            governed_peers: BTreeSet::new(),
             serving: Serving::new(reader.clone(), keys.sizes()),
             fetch: StateFetch::new(keys, cluster).with_storage(storage.clone()),
             pruner: Pruner::new(storage.clone(), reader.clone()),
@@ -208,21 +204,9 @@ impl<S: Storage> TransferHost<S> {
         self.fetch.add_peer(peer);
     }
 
-    /// Records the version that the connection to a peer speaks. Until then the peer is asked only by messages that
-    /// every release knows.
-    pub fn set_version(&mut self, peer: ReplicaId, version: Version) {
-        self.fetch.set_version(peer, version);
-        if version.has(Feature::Governance) {
-            self.governed_peers.insert(peer);
-        } else {
-            self.governed_peers.remove(&peer);
-        }
-    }
-
     /// Removes a peer that cannot be asked any more.
     pub fn remove_peer(&mut self, peer: ReplicaId) {
         self.peers.remove(&peer);
-        self.governed_peers.remove(&peer);
         self.epochs.forget(peer);
         self.filling.remove_peer(peer);
         self.fetch.remove_peer(peer);
@@ -352,7 +336,7 @@ impl<S: Storage> TransferHost<S> {
         }
         if !self.fetch.is_asking() {
             self.epochs.forget(peer);
-        } else if self.epochs.takes_ends_from(peer) && self.governed_peers.contains(&peer) {
+        } else if self.epochs.takes_ends_from(peer) {
             self.send(peer, TransferMessage::AskEpochEnds(self.epochs.newest()));
         }
         Ok(())

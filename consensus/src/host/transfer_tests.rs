@@ -8,7 +8,6 @@ use crate::common::types::{Epoch, Timestamp};
 use crate::execution::executor::fixture::{genesis, key, open};
 use crate::execution::memory_storage::MemoryStorage;
 use conclave_crypto::signature::Signed;
-use conclave_crypto::versions::WireProtocol;
 
 type Host = TransferHost<MemoryStorage>;
 
@@ -26,7 +25,6 @@ fn searching(faults: Faults, stored: &[EpochEnd]) -> Host {
     let check = Box::new(|_: &_, _: &_| Ok(()));
     let mut host = TransferHost::new(storage, ledger.reader(), members, genesis.cluster(), check);
     host.set_peers((4..8).map(ReplicaId));
-    (4..8).for_each(|id| host.set_version(ReplicaId(id), WireProtocol::Peer.newest()));
     host.handle(TransferTask::Fetch(Sequence(20), FetchNumber(1)), 0);
     while host.poll().unwrap().is_some() {}
     host
@@ -144,13 +142,6 @@ fn former_members_certify_no_state_beyond_their_epoch() {
     assert!(is_refusal(&say(&mut host, 5, target(1, OLD))));
     say(&mut host, 6, target(1, NEW));
     assert!(host.has_target());
-}
-
-#[test]
-fn a_peer_of_an_earlier_release_is_not_asked_for_ends() {
-    let mut host = searching(Faults::Crash, &[]);
-    host.set_version(ReplicaId(4), WireProtocol::Peer.first());
-    assert!(say(&mut host, 4, target(1, &[])).is_empty());
 }
 
 #[test]

@@ -19,8 +19,7 @@ use crate::execution::staging::{FetchNumber, TransferTarget};
 use crate::execution::storage::{Snapshot, StorageError, Table, WriteBatch};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::reached;
-use conclave_crypto::versions::{Feature, Version};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// An action for the caller, which carries out all actions in order.
@@ -91,8 +90,6 @@ pub struct StateFetch {
     /// The members that may certify a target.
     chain: EpochChain,
     peers: Vec<ReplicaId>,
-    /// The peers that serve whole subtrees, and rows by key.
-    bulk_peers: BTreeSet<ReplicaId>,
     storage: Option<Arc<dyn Snapshot>>,
     step: Step,
     /// The height of the ledger, if the caller has told it.
@@ -112,7 +109,6 @@ impl StateFetch {
         Self {
             chain: EpochChain::of_keys(cluster, members),
             peers: Vec::new(),
-            bulk_peers: BTreeSet::new(),
             storage: None,
             step: Step::Idle,
             tip: None,
@@ -128,19 +124,6 @@ impl StateFetch {
     pub fn with_storage(mut self, storage: Arc<dyn Snapshot>) -> Self {
         self.storage = Some(storage);
         self
-    }
-
-    /// Records the version that the connection to a peer speaks. Until then the peer gets only messages that every
-    /// release knows.
-    pub fn set_version(&mut self, peer: ReplicaId, version: Version) {
-        if version.has(Feature::BulkTransfer) {
-            self.bulk_peers.insert(peer);
-        } else {
-            self.bulk_peers.remove(&peer);
-        }
-        if let Step::Running(_, sync) | Step::Asking(_, Some(sync)) = &mut self.step {
-            sync.bulk_peers.clone_from(&self.bulk_peers);
-        }
     }
 
     /// Judges the next targets by these proven epochs.
@@ -197,7 +180,6 @@ impl StateFetch {
     pub fn remove_peer(&mut self, peer: ReplicaId) {
         self.peers.retain(|other| *other != peer);
         self.timeouts.remove(&peer);
-        self.bulk_peers.remove(&peer);
         match &mut self.step {
             Step::Running(_, sync) | Step::Asking(_, Some(sync)) => sync.remove_peer(peer),
             Step::Proving(_, _, block) => block.remove_peer(peer),
@@ -380,9 +362,8 @@ impl StateFetch {
                 // fewer than a million requests in a millisecond. So two transfers of one process do not use the same
                 // numbers.
                 None => {
-                    let mut sync = StateSync::begin(target, reader, self.peers.clone())
+                    let sync = StateSync::begin(target, reader, self.peers.clone())
                         .with_storage(self.storage.clone());
-                    sync.bulk_peers.clone_from(&self.bulk_peers);
                     Box::new(sync.numbered_from(now_ms << 20).with_timeouts(&self.timeouts))
                 }
             };

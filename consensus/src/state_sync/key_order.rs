@@ -9,10 +9,7 @@
 //! 2. It asks for the listed rows in the list's order, and checks each value against its digest before it stages it.
 //!
 //! Both sides then read and write in sequence, and so does the swap. As in a transfer of one pass, nothing is staged
-//! that is not proven, and a false part exposes its sender at once. Peers without [`Feature::BulkTransfer`] are asked
-//! for the same parts by the messages that they know, so a transfer never depends on the newer peers.
-//!
-//! [`Feature::BulkTransfer`]: conclave_crypto::versions::Feature::BulkTransfer
+//! that is not proven, and a false part exposes its sender at once.
 
 use super::message::{ROWS_MAX, TRANSFER_BYTES_MAX};
 use super::task::Part;

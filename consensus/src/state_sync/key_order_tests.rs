@@ -17,8 +17,6 @@ use std::sync::Arc;
 #[derive(Clone, Copy)]
 enum Peer {
     Honest,
-    /// It knows only the messages of the first release.
-    Released,
     Silent,
     /// Its replies come after they were due.
     Late,
@@ -50,9 +48,7 @@ impl<'a> Run<'a> {
         let ids = (0..self.peers.len() as u16).map(ReplicaId);
         let (target, reader) = (target_of(self.server, 9), self.storage.snapshot().unwrap());
         let storage: Arc<dyn Snapshot> = self.storage.clone();
-        let mut sync = StateSync::begin(target, reader, ids.clone()).with_storage(Some(storage));
-        let is_new = |id: &ReplicaId| !matches!(self.peers[usize::from(id.0)], Peer::Released);
-        sync.bulk_peers = ids.filter(is_new).collect();
+        let mut sync = StateSync::begin(target, reader, ids).with_storage(Some(storage));
         let mut wire = VecDeque::new();
         for now_ms in (0..10_000_000).step_by(100) {
             let due = wire.iter().position(|(due_ms, _, _)| *due_ms <= now_ms);
@@ -96,7 +92,6 @@ impl<'a> Run<'a> {
         assert_eq!(TransferMessage::decode(&reply.encode()).unwrap(), reply);
         match peer {
             Peer::Honest => {}
-            Peer::Released => assert_eq!(request.feature(), None),
             Peer::Silent => return None,
             Peer::Late => return Some((1_200, reply)),
             Peer::Liar(lie) => lie(&mut reply),
@@ -132,11 +127,11 @@ proptest! {
     #[test]
     fn any_small_state_becomes_any_other_however_often_the_transfer_is_killed(
         (own, other) in pair(),
-        peers in prop::sample::subsequence(vec![0, 1, 2], 0..=3),
+        peers in prop::sample::subsequence(vec![0, 1], 0..=2),
     ) {
         let own = own.into_iter().step_by(4).collect();
         let (storage, server) = (Arc::new(state(&own)), state(&other));
-        let others = peers.iter().map(|at| [Peer::Released, Peer::Silent, Peer::Late][*at]);
+        let others = peers.iter().map(|at| [Peer::Silent, Peer::Late][*at]);
         let peers: Vec<Peer> = others.chain([Peer::Honest]).collect();
         for writes_left in 1.. {
             prop_assert!(writes_left < 1000);
@@ -152,12 +147,10 @@ proptest! {
 }
 
 #[test]
-fn rows_travel_by_key_only_if_most_are_missing_and_a_peer_serves_them_so() {
+fn rows_travel_by_key_only_if_most_are_missing() {
     let server = state(&many(300, b"value"));
-    for (own, peer, by_key) in
-        [(10, Peer::Honest, true), (200, Peer::Honest, false), (10, Peer::Released, false)]
-    {
-        let (storage, peers) = (Arc::new(state(&many(own, b"value"))), [peer]);
+    for (own, by_key) in [(10, true), (200, false)] {
+        let (storage, peers) = (Arc::new(state(&many(own, b"value"))), [Peer::Honest]);
         let mut run = Run::new(&storage, &server, &peers);
         let progress = run.install().unwrap();
         assert_eq!(run.requests_by_key > 0, by_key);
@@ -167,7 +160,7 @@ fn rows_travel_by_key_only_if_most_are_missing_and_a_peer_serves_them_so() {
 }
 
 #[test]
-fn a_liar_is_blamed_and_a_released_peer_finishes_the_transfer() {
+fn a_liar_is_blamed_and_an_honest_peer_finishes_the_transfer() {
     use TransferMessage::{Rows, Subtrees};
     let lies: [fn(&mut TransferMessage); 6] = [
         |reply| {
@@ -204,7 +197,7 @@ fn a_liar_is_blamed_and_a_released_peer_finishes_the_transfer() {
     ];
     let server = state(&many(600, b"value"));
     for (number, lie) in lies.into_iter().enumerate() {
-        let (storage, peers) = (empty(), [Peer::Released, Peer::Liar(lie)]);
+        let (storage, peers) = (empty(), [Peer::Honest, Peer::Liar(lie)]);
         let mut run = Run::new(&storage, &server, &peers);
         assert_eq!(run.install().unwrap().fetched, 600);
         run.blamed.dedup();
@@ -245,7 +238,7 @@ fn rows_staged_for_an_older_target_count_only_if_the_newer_one_has_them() {
     newer.values_mut().step_by(10).for_each(|value| *value = b"new".to_vec());
     let (storage, older, newer) = (empty(), state(&older), state(&newer));
     Run::new(&storage, &older, &[Peer::Honest]).fetch().unwrap();
-    let progress = Run::new(&storage, &newer, &[Peer::Released]).install().unwrap();
+    let progress = Run::new(&storage, &newer, &[Peer::Honest]).install().unwrap();
     assert_eq!((progress.skipped, progress.fetched), (252, 28));
     assert_eq!(content(&storage), content(&newer));
 }

@@ -6,7 +6,6 @@ use crate::common::wire::{self, WireError};
 use crate::execution::staging::TransferTarget;
 use crate::execution::state_trie::Position;
 use conclave_crypto::digest::Digest;
-use conclave_crypto::versions::Feature;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
@@ -211,26 +210,5 @@ impl TransferMessage {
     /// Whether it carries nodes or rows of a state.
     pub(super) fn carries_state(&self) -> bool {
         matches!(self, Self::Chunk { .. } | Self::Subtrees { .. } | Self::Rows { .. })
-    }
-
-    /// The feature that a connection needs to carry this message; `None` if every release knows it.
-    #[must_use]
-    pub fn feature(&self) -> Option<Feature> {
-        match self {
-            Self::AskTarget
-            | Self::Target(_)
-            | Self::Request(_)
-            | Self::Chunk { .. }
-            | Self::Unavailable { .. }
-            | Self::Busy { .. }
-            | Self::AskBlocks { .. }
-            | Self::Blocks { .. }
-            | Self::Part { .. } => None,
-            Self::AskSubtrees { .. }
-            | Self::Subtrees { .. }
-            | Self::AskRows { .. }
-            | Self::Rows { .. } => Some(Feature::BulkTransfer),
-            Self::AskEpochEnds(_) | Self::EpochEnds(_) => Some(Feature::Governance),
-        }
     }
 }

@@ -14,7 +14,7 @@ use crate::execution::staging::table::{Expected, is_value_of, proven_node, stage
 use crate::execution::state_trie::{Leaf, Node, Position, replicated, root_digest};
 use crate::execution::storage::{Snapshot, StorageError, Table, WriteBatch};
 use conclave_crypto::reached;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The most nodes that one call looks at without waiting for an answer, which bounds the time of the call.
@@ -70,8 +70,6 @@ pub struct StateSync {
     /// Parts for which a peer has to be asked.
     pub(super) remote: Vec<Part>,
     key_order: KeyOrder,
-    /// The peers that serve whole subtrees, and rows by key.
-    pub(super) bulk_peers: BTreeSet<ReplicaId>,
     /// Whether a peer has sent a part since this was last reset. Unlike changes to the list, that shows progress.
     pub(super) received: bool,
     pub(super) flights: BTreeMap<u64, PendingRequest>,
@@ -101,7 +99,6 @@ impl StateSync {
             tasks: Vec::new(),
             remote: Vec::new(),
             key_order: KeyOrder::default(),
-            bulk_peers: BTreeSet::new(),
             received: false,
             target,
             reader,
@@ -360,7 +357,7 @@ impl StateSync {
         if position.depth() == 0 {
             self.progress.rows = node.summary().count;
             let lacks_most = own.summary().map_or(0, |own| own.count) <= self.progress.rows / 2;
-            self.key_order.choose(&*self.reader, lacks_most && !self.bulk_peers.is_empty())?;
+            self.key_order.choose(&*self.reader, lacks_most)?;
         }
         let leaves = match node {
             Node::Inner(inner) => {

@@ -41,7 +41,6 @@ impl StateSync {
             self.requeue(id);
         }
         self.late.retain(|_, request| request.peer != peer);
-        self.bulk_peers.remove(&peer);
         // A faulty peer stays known, or it could come back as a new one.
         self.peers.retain(|id, known| *id != peer || known.faulty);
     }
@@ -157,8 +156,8 @@ impl StateSync {
             peer.flights += 1;
             peer.last_asked = id;
             let due_ms = now_ms.saturating_add(wait_ms);
-            let (height, bulk) = (self.target().height(), self.bulk_peers.contains(&to));
-            let (tasks, message) = next_request(&mut self.remote, id, height, bulk);
+            let height = self.target().height();
+            let (tasks, message) = next_request(&mut self.remote, id, height);
             let tasks = tasks.into_iter().map(Some).collect();
             let pending =
                 PendingRequest { peer: to, sent_ms: now_ms, due_ms, tasks, shared: false };

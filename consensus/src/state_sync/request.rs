@@ -1,4 +1,4 @@
-//! Putting missing parts into a request that a peer understands.
+//! Putting missing parts into a request.
 
 use super::message::{ROWS_MAX, RowWant, TransferMessage, TransferRequest, WANTS_MAX};
 use super::task::Part;
@@ -10,19 +10,17 @@ use serde_bytes::ByteBuf;
 /// nodes fill half a reply.
 const SUBTREE_ROWS_MAX: u64 = 4096;
 
-/// Takes parts from the end of a queue that is not empty, and returns them with the request for them. `bulk` tells
-/// whether the peer has [`BulkTransfer`](conclave_crypto::versions::Feature::BulkTransfer).
+/// Takes parts from the end of a queue that is not empty, and returns them with the request for them.
 pub(super) fn next_request(
     queue: &mut Vec<Part>,
     id: u64,
     height: Sequence,
-    bulk: bool,
 ) -> (Vec<Part>, TransferMessage) {
-    if bulk && let Some(request) = rows(queue, id, height).or_else(|| subtrees(queue, id, height)) {
+    if let Some(request) = rows(queue, id, height).or_else(|| subtrees(queue, id, height)) {
         return request;
     }
     // A whole subtree waits for a request of its own, which brings more than its top.
-    let is_plain = |part: &mut Part| !bulk || part.subtree_rows().is_none();
+    let is_plain = |part: &mut Part| part.subtree_rows().is_none();
     let parts = Vec::from_iter(queue.extract_if(queue.len().saturating_sub(WANTS_MAX).., is_plain));
     let wants = parts.iter().map(Part::want).collect();
     (parts, TransferMessage::Request(TransferRequest { id, height, wants }))

@@ -2,10 +2,8 @@
 
 use super::governed::{Governed, TIMEOUT_MS, at, members};
 use conclave_consensus::agreement::engine::{Engine, Input};
-use conclave_consensus::agreement::raft::Raft;
 use conclave_consensus::agreement::raft::message::Message;
 use conclave_consensus::common::types::{ReplicaId, Sequence, Term};
-use conclave_crypto::versions::Feature;
 
 #[test]
 fn a_leader_switches_once_the_consents_are_complete_and_their_voters_are_heard() {
@@ -23,7 +21,7 @@ fn a_leader_switches_once_the_consents_are_complete_and_their_voters_are_heard()
 }
 
 #[test]
-fn a_switch_travels_alone_and_only_on_connections_that_can_carry_it() {
+fn a_switch_travels_alone() {
     let mut leader = Governed::new(0, 3);
     leader.consent();
     leader.win(&[1]);
@@ -36,12 +34,14 @@ fn a_switch_travels_alone_and_only_on_connections_that_can_carry_it() {
     leader.hear(2, Message::Refused { term, previous: Sequence(0), hint, decided });
     leader.hear(2, Message::Appended { term, through: Sequence(1) });
     let appends = leader.sent.iter().filter_map(|(_, message)| match message {
-        Message::Append(it) => {
-            Some((it.previous.index.0, it.entries.len(), Raft::feature(message)))
-        }
+        Message::Append(it) => Some((
+            it.previous.index.0,
+            it.entries.len(),
+            it.entries.iter().any(|entry| entry.batch.change.is_some()),
+        )),
         _ => None,
     });
-    let expected = [(0, 1, None), (1, 1, Some(Feature::Governance)), (2, 1, None)];
+    let expected = [(0, 1, false), (1, 1, true), (2, 1, false)];
     assert_eq!(appends.collect::<Vec<_>>(), expected);
 }
 

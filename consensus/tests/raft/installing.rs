@@ -3,13 +3,11 @@
 use super::lone::{Lone, append, at, entry, heartbeat, vote_request};
 use crate::common::cluster::RaftCluster;
 use crate::common::driver::{Gated, journal_of};
-use conclave_consensus::agreement::engine::{Effect, Engine as _, Input, JournalKey};
-use conclave_consensus::agreement::raft::Raft;
+use conclave_consensus::agreement::engine::{Effect, Input, JournalKey};
 use conclave_consensus::agreement::raft::message::Message;
 use conclave_consensus::common::types::{Sequence, Term};
 use conclave_consensus::host::ReplicaOutput;
 use conclave_crypto::digest::Digest;
-use conclave_crypto::versions::WireProtocol;
 
 /// A heartbeat that says that a majority holds a checkpoint at this height.
 fn agreed(term: u64, height: u64) -> Message {
@@ -46,7 +44,6 @@ fn a_follower_that_nobody_serves_a_state_fetches_the_blocks() {
 #[test]
 fn a_follower_asks_for_a_state_at_once_when_a_replica_lacks_its_next_block() {
     let no_blocks = |after| Message::NoBlocks { after: Sequence(after) };
-    assert!(!WireProtocol::Peer.first().carries(Raft::feature(&no_blocks(2))));
     let mut lone = Lone::with_log(3, 1, &[1, 1], 2);
     lone.hear(1, heartbeat(1, 9));
     assert!(lone.hear(1, no_blocks(1)).is_empty(), "it has that block");

@@ -24,7 +24,7 @@
 //! | 2     | replica that is spoken to, little endian; 65535 for a client                    |
 //!
 //! Magic and version keep their places in all versions, so that two versions can always tell each other why they disconnect.
-//! Both sides must have the same one, so it has never changed: what connections carry beyond the first release is agreed
+//! Both sides must have the same one, so it has never changed: which messages a connection carries is agreed
 //! on before the hello ([`versions`](crate::versions)).
 //!
 //! Nothing here does IO: the node and the client library feed bytes in and take frames out.
@@ -35,12 +35,6 @@ use crate::Digest;
 
 /// The version of hello and frames, in each hello.
 pub const PROTOCOL_VERSION: u16 = 1;
-
-/// ALPN of connections between replicas, in their first version.
-pub const ALPN_PEER: &[u8] = b"conclave-peer/1";
-
-/// ALPN of connections from clients, in their first version.
-pub const ALPN_CLIENT: &[u8] = b"conclave-client/1";
 
 /// Bytes before each payload.
 pub const FRAME_HEADER: usize = 4;

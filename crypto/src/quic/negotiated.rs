@@ -4,12 +4,20 @@ use crate::versions::{Version, WireProtocol};
 use quinn::crypto::rustls::HandshakeData;
 
 impl WireProtocol {
-    /// The version that a connection speaks: the first, unless its handshake chose another.
+    /// The version that a connection speaks, unless it [is outdated](Self::is_outdated).
     pub fn version(self, connection: &quinn::Connection) -> Version {
-        let data = connection.handshake_data().and_then(|data| data.downcast().ok());
-        let chosen = data.and_then(|data: Box<HandshakeData>| data.protocol);
-        self.versions()
-            .find(|version| Some(version.to_string().as_bytes()) == chosen.as_deref())
-            .unwrap_or(self.first())
+        self.chosen(connection).unwrap_or(self.oldest())
+    }
+
+    /// Whether the other end speaks none of this build's versions, and was accepted only to get the
+    /// [advice to upgrade](Self::upgrade_advice).
+    pub fn is_outdated(self, connection: &quinn::Connection) -> bool {
+        self.chosen(connection).is_none()
+    }
+
+    fn chosen(self, connection: &quinn::Connection) -> Option<Version> {
+        let data: Box<HandshakeData> = connection.handshake_data()?.downcast().ok()?;
+        let name = data.protocol?;
+        self.versions().find(|version| version.to_string().as_bytes() == name)
     }
 }

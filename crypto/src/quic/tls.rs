@@ -67,6 +67,17 @@ pub enum TlsError {
 #[derive(Clone, Debug)]
 pub struct Alpn(Vec<Vec<u8>>);
 
+impl Alpn {
+    /// What a replica accepts: this build's versions, and last version 1, which every program up to release 0.8 offers. TLS can
+    /// give no reason for a refusal, so the replica completes the handshake of an [outdated](WireProtocol::is_outdated) program, and
+    /// then closes the connection with one.
+    pub fn accepting(protocol: WireProtocol) -> Self {
+        let mut alpn = Self::from(protocol);
+        alpn.0.push(protocol.name(1).into_bytes());
+        alpn
+    }
+}
+
 impl From<WireProtocol> for Alpn {
     fn from(protocol: WireProtocol) -> Self {
         Self(protocol.versions().map(|version| version.to_string().into_bytes()).collect())

@@ -33,7 +33,6 @@ use conclave_config::program::streams::{
 };
 use conclave_config::{ConfigError, ExitCode, key_exit_code};
 use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::common::quorum::Faults;
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_crypto::KeyError;
 use std::fs::File;
@@ -153,13 +152,8 @@ pub(crate) fn open_exit_code(error: &OpenError) -> ExitCode {
 /// does not find was lost, and the replica's votes with it.
 fn create_journal(replica: &NewReplica<'_>) -> Result<(), CommandError> {
     let path = Kind::Journal.directory(replica.data);
-    let layout = match replica.genesis.faults() {
-        // The first release reads only this layout. A start changes it once the operator has given a consent.
-        Faults::Byzantine => Layout::Plain,
-        Faults::Crash => Layout::Stamped,
-    };
     let resources = SharedResources::default();
-    Journal::create(&path, &replica.cluster, &resources, layout, 0, replica.records)?;
+    Journal::create(&path, &replica.cluster, &resources, Layout::Stamped, 0, replica.records)?;
     Ok(())
 }
 

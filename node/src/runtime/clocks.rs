@@ -210,7 +210,7 @@ mod tests {
                 Some("replica 2 (3600 s ahead), replica 3 (3600 s behind)"),
             ),
             (vec![(1, 0), (3, hour)], 3, Some("replica 3 (3600 s ahead)")),
-            // Peers of an earlier release do not tell their time.
+            // No peer has told its time yet.
             (vec![], 4, None),
         ] {
             let trouble = clocks(&ahead).trouble(connected, 3);

@@ -21,7 +21,7 @@ use conclave_consensus::common::outcome::Found;
 use conclave_consensus::common::types::{ClientId, ReadToken};
 use conclave_consensus::common::wire;
 use conclave_consensus::host::{IngressHost, IngressOutput, Offence, queue_full};
-use conclave_crypto::versions::{Capability, Feature};
+use conclave_crypto::versions::Capability;
 use std::sync::Arc;
 
 /// Takes clients' frames on the transport's thread; never waits.
@@ -49,7 +49,7 @@ impl Ingress {
         client: ClientId,
     ) {
         self.host.up(connection, client);
-        if let Some(endpoint) = endpoint.filter(|it| it.supports(connection, Capability::Seals))
+        if let Some(endpoint) = endpoint
             && let Some(frame) = self
                 .host
                 .follow_seals(connection, endpoint.supports(connection, Capability::InForce))
@@ -81,20 +81,19 @@ impl Ingress {
         index: usize,
         frame: &[u8],
     ) {
-        if browse_wire::is_in(frame) && endpoint.has(connection, Feature::Browsing) {
+        if browse_wire::is_in(frame) {
             let offence = self.browse_queue.push(endpoint, connection, client, frame);
             return self.shared.abuse_budget.spend(&client, offence);
         }
-        if past_wire::is_in(frame) && endpoint.supports(connection, Capability::Past) {
+        if past_wire::is_in(frame) {
             let offence = self.past_queue.push(endpoint, connection, client, frame);
             return self.shared.abuse_budget.spend(&client, offence);
         }
-        if feed_wire::is_in(frame) && endpoint.has(connection, Feature::Coordination) {
+        if feed_wire::is_in(frame) {
             let offence = self.feeds.push(connection, client, frame);
             return self.shared.abuse_budget.spend(&client, offence);
         }
-        let has_reads = || endpoint.has(connection, Feature::Reads);
-        let (output, offence) = self.host.frame(connection, client, frame, has_reads);
+        let (output, offence) = self.host.frame(connection, client, frame);
         if let Some(offence) = offence {
             self.shared.abuse_budget.spend(&client, offence);
         }

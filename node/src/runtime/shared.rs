@@ -268,8 +268,7 @@ impl Shared {
         }
     }
 
-    /// Further details for a client that asks for the status, sent only on connections that have
-    /// `Feature::StatusDetails`.
+    /// Further details for a client that asks for the status.
     #[must_use]
     pub fn status_details(&self) -> StatusDetails {
         let mut details = StatusDetails::default();

@@ -14,7 +14,6 @@ use conclave_consensus::clients::frames::epoch_wire::{EPOCH_ENDS_MAX, ends_frame
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::ledger::LedgerHandle;
 use conclave_consensus::execution::storage::StorageError;
-use conclave_crypto::versions::Feature;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -181,11 +180,8 @@ impl StatusThread {
         let mut ends: BTreeMap<u64, Bytes> = BTreeMap::new();
         for turn in turns {
             if let Some(token) = turn.token {
-                let connection = turn.connection;
-                if self.clients.has(connection, Feature::StatusDetails) {
-                    let details = self.shared.status_details().encode();
-                    self.reply(turn.connection, Bytes::from(details));
-                }
+                let details = self.shared.status_details().encode();
+                self.reply(turn.connection, Bytes::from(details));
                 let status = Box::new(self.shared.node_status());
                 self.reply(turn.connection, encode(&NodeFrame::Status { token, status }));
             }

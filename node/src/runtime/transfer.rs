@@ -122,18 +122,13 @@ impl Worker {
 
     fn take(&mut self, event: Event) -> Result<(), StorageError> {
         match event {
-            Event::Up(peer) => {
-                self.host.add_peer(peer);
-                self.learn_version(peer);
-            }
+            Event::Up(peer) => self.host.add_peer(peer),
             Event::Down(peer) => self.host.remove_peer(peer),
             Event::Task(task) => {
                 self.host.handle(task, self.now_ms());
                 self.carry_out()?;
             }
             Event::Frames(from, delivery) => {
-                // The peer may have connected before the mesh was attached.
-                self.learn_version(from);
                 for frame in &delivery.frames {
                     match TransferMessage::decode(frame) {
                         Ok(message) => {
@@ -146,12 +141,6 @@ impl Worker {
             }
         }
         Ok(())
-    }
-
-    fn learn_version(&mut self, peer: ReplicaId) {
-        if let Some(version) = self.mesh.get().and_then(|mesh| mesh.version(peer)) {
-            self.host.set_version(peer, version);
-        }
     }
 
     /// Counts a frame that is no message against the peer that sent it. If the peer goes on like that, its connection
@@ -173,7 +162,7 @@ impl Worker {
                     }
                     if let Some(mesh) = self.mesh.get() {
                         // A frame that is dropped is asked for again.
-                        mesh.send_if(to, message.feature(), Class::Bulk, Bytes::from(frame));
+                        mesh.send(to, Class::Bulk, Bytes::from(frame));
                     }
                 }
                 // The queue refuses this only when the process is stopping.

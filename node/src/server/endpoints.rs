@@ -15,13 +15,9 @@ use crate::transport::{
     PeerEvent, PeerLimits, PeerMesh, PeerMeshConfig, PeerMeshHandle, Port, TransportThread,
     client_frame_max,
 };
-use conclave_config::home::consent_file::ConsentFile;
 use conclave_consensus::agreement::engine::{Engine, Input};
-use conclave_consensus::common::types::Sequence;
-use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::host::ReplicaEvent;
 use parking_lot::RwLock;
-use std::path::Path;
 use std::sync::Arc;
 
 /// A handle that is set after its user was created. The stop of a run empties the cell, because the
@@ -52,7 +48,7 @@ impl<T: Clone> HandleCell<T> {
 pub(super) fn start_mesh<E: Engine + 'static>(
     node: &Node,
     transport: &TransportThread,
-    (port, peers, limits): (Port, &PeerSources, PeerLimits),
+    (port, peers): (Port, &PeerSources),
     verify: &Verify<E>,
     replica: &Arc<Inbox<ReplicaEvent<E::Message>>>,
     transfer: &Transfer,
@@ -69,7 +65,7 @@ pub(super) fn start_mesh<E: Engine + 'static>(
         abuse_budget: verify.peer_abuse_budget(),
         resolver: conclave_config::dial::system_resolver(),
         clock: wall,
-        limits,
+        limits: PeerLimits::default(),
     };
     let (verify, replica, transfer) = (verify.clone(), replica.clone(), transfer.handle());
     let sink = move |event: PeerEvent| match event {
@@ -145,34 +141,4 @@ pub(super) fn sent(mesh: &PeerMeshHandle, clients: &ClientEndpointHandle) -> Sen
         sent.frames += peer.frames_sent;
     }
     sent
-}
-
-/// Release 0.4 fills any window, also on a slow link in front of its votes. So windows are wide only in a cluster that has
-/// left that release behind. With an empty ledger, only the consent tells.
-pub(super) fn peer_limits(home: &Path, height: Sequence, version: ClusterVersion) -> PeerLimits {
-    // The home's thread reports a consent that cannot be read.
-    let consent = ConsentFile::of_home(home).ok().flatten().filter(|_| height == Sequence(0));
-    let (limits, is_wide) =
-        (PeerLimits::default(), consent.map_or(version, |it| it.version) >= ClusterVersion::THIRD);
-    if is_wide { PeerLimits { transport: limits.transport.wide(), ..limits } } else { limits }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use conclave_consensus::common::version::LeftBehind;
-
-    #[test]
-    fn a_consent_widens_the_windows_only_of_a_new_replica() {
-        let home = tempfile::tempdir().unwrap();
-        let is_wide = |height, version| {
-            peer_limits(home.path(), Sequence(height), version) != PeerLimits::default()
-        };
-        assert!(!is_wide(0, ClusterVersion::FIRST));
-        ConsentFile { version: ClusterVersion::THIRD, leaves_behind: LeftBehind::Anybody }
-            .give(home.path())
-            .unwrap();
-        assert!(is_wide(0, ClusterVersion::FIRST) && is_wide(9, ClusterVersion::THIRD));
-        assert!(!is_wide(9, ClusterVersion::GOVERNED));
-    }
 }

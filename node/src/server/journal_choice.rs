@@ -86,8 +86,14 @@ impl Node {
         ledger.record_journal_nonce(nonce)?;
         let records = [marker(nonce)];
         let first = begin_life()?;
-        let new =
-            Journal::create(&path, &self.cluster, &self.resources, Layout::Plain, first, &records);
+        let new = Journal::create(
+            &path,
+            &self.cluster,
+            &self.resources,
+            Layout::Stamped,
+            first,
+            &records,
+        );
         let new = new.and_then(with_records).map_err(NodeError::Journal)?;
         if let Err(error) = journal::remove_surplus(&path) {
             tracing::warn!(%error, "old journals that were set aside cannot be removed");

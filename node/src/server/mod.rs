@@ -291,11 +291,7 @@ impl Node {
                 .with_trie_cache(self.trie_cache_bytes);
         let instances: Vec<_> = journal.instance().into_iter().chain([ledger.clone()]).collect();
         self.store_consent(&mut executor, &instances)?;
-        // Without a consent the operator may go back to the first release, which cannot read stamps. That release has no Raft, so
-        // a Raft journal is always stamped.
-        if executor.consent().is_some() || !self.protocol.rejoins() {
-            journal.use_stamps()?;
-        }
+        journal.use_stamps()?;
         known.follow_ledger(&executor.reader(), &executor.roster())?;
         let keys = records.iter().map(|(key, _)| *key).collect();
         let recovery = Recovery {

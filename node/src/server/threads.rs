@@ -1,6 +1,6 @@
 //! The threads of one run: how they are tied together, started and stopped.
 
-use super::endpoints::{HandleCell, peer_limits, start_clients, start_mesh};
+use super::endpoints::{HandleCell, start_clients, start_mesh};
 use super::opening::Ports;
 use super::thread::Thread;
 use super::wiring::{
@@ -184,8 +184,7 @@ impl<M: Clone + Send + Sync + std::fmt::Debug + 'static> Threads<M> {
         let peers = (failure, &verify.peer_abuse_budget());
         let transfer = start_transfer(node, &ledger, &executor, &queues, peers)?;
         let sources = node.peer_sources(&known, engine.peers());
-        let limits = peer_limits(&node.home, executor.height(), executor.configuration().version);
-        let port = (ports.peers, &sources, limits);
+        let port = (ports.peers, &sources);
         let mesh = start_mesh(node, &transport, port, &verify, &queues.replica, &transfer)?;
         let directory = Arc::new(PeerDirectory::new(sources, mesh.clone()));
         transfer.attach(mesh.clone());

@@ -21,7 +21,7 @@ use conclave_consensus::common::message::EpochEnd;
 use conclave_consensus::common::types::{ClientId, Epoch, ReplicaId, Sequence, SessionId};
 use conclave_consensus::common::version::Consent;
 use conclave_consensus::common::wire;
-use conclave_crypto::versions::{Capability, Feature};
+use conclave_crypto::versions::Capability;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
@@ -116,10 +116,6 @@ impl Engine for LoneLeader {
 
     fn capability(message: &Message) -> Option<Capability> {
         Raft::capability(message)
-    }
-
-    fn feature(message: &Message) -> Option<Feature> {
-        Raft::feature(message)
     }
 
     fn bulky(message: &Message) -> bool {

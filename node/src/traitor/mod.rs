@@ -39,7 +39,7 @@ use conclave_consensus::common::message::EpochEnd;
 use conclave_consensus::common::types::{ClientId, ReplicaId, Sequence, SessionId};
 use conclave_consensus::common::version::Consent;
 use conclave_crypto::digest::Digest;
-use conclave_crypto::versions::{Capability, Feature};
+use conclave_crypto::versions::Capability;
 use std::collections::{BTreeSet, VecDeque};
 use std::fmt;
 use std::path::PathBuf;
@@ -312,10 +312,6 @@ impl<E: Honest> Engine for Traitor<E> {
 
     fn capability(message: &Self::Message) -> Option<Capability> {
         E::capability(message.decoded()?)
-    }
-
-    fn feature(message: &Self::Message) -> Option<Feature> {
-        E::feature(message.decoded()?)
     }
 
     fn bulky(message: &Self::Message) -> bool {

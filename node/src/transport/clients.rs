@@ -22,7 +22,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use bytes::Bytes;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::framing::{CloseCode, Hello, Role};
-use conclave_crypto::versions::{Capability, Feature, Version, WireProtocol};
+use conclave_crypto::versions::{Capability, Version, WireProtocol};
 use conclave_crypto::{Digest, PublicKey, SecretKey, tls};
 use tokio::sync::Semaphore;
 
@@ -166,7 +166,8 @@ impl ClientEndpoint {
         let (is_known, words) =
             (count_unknown(Arc::clone(&config.allowed), &refusals), Arc::clone(&introduction));
         let allowed: ClientRegistry = Arc::new(move |key| words.read().is_some() || is_known(key));
-        let mut server = tls::server_config(&config.key, allowed, WireProtocol::Client)?;
+        let mut server =
+            tls::server_config(&config.key, allowed, tls::Alpn::accepting(WireProtocol::Client))?;
         harden(&mut server, &limits.transport, limits.handshakes.half_open_max);
         let (address, socket) = config.port.into_parts();
         let settings = endpoint_config(&config.key, Audience::Clients, &limits.transport);
@@ -266,12 +267,7 @@ impl ClientEndpointHandle {
         connections.get(&connection).map(|connected| connected.client)
     }
 
-    /// Whether both ends of a connection know a feature, so that it may be used there.
-    pub fn has(&self, connection: ConnectionId, feature: Feature) -> bool {
-        self.supports(connection, feature.into())
-    }
-
-    /// As [`Self::has`], for a capability of any release.
+    /// Whether both ends of a connection have a capability, so that it may be used there.
     pub fn supports(&self, connection: ConnectionId, capability: Capability) -> bool {
         let connections = self.0.connections.read();
         connections.get(&connection).is_some_and(|connected| connected.version.supports(capability))

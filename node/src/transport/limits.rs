@@ -96,7 +96,7 @@ impl Default for PeerLimits {
                 queue_bytes_max: 16 << 20,
                 inbound_bytes_max: 16 << 20,
             },
-            transport: TransportLimits::peer(),
+            transport: TransportLimits::peer().wide(),
             hello_time: Duration::from_secs(2),
             frame_time: Duration::from_secs(10),
             backoff_min: Duration::from_millis(50),

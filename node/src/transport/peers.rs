@@ -39,7 +39,7 @@ use conclave_consensus::clients::frames::client_wire::Transfer;
 use conclave_consensus::common::in_flight::{InFlight, Payload};
 use conclave_consensus::common::types::{ReplicaId, Timestamp};
 use conclave_crypto::framing::{CloseCode, Hello, Role};
-use conclave_crypto::versions::{Capability, Feature, Version, WireProtocol};
+use conclave_crypto::versions::{Capability, Version, WireProtocol};
 use conclave_crypto::{Digest, PublicKey, SecretKey, tls};
 use dialling::Dialling;
 use tokio::sync::watch;
@@ -146,7 +146,7 @@ struct Mesh {
     refusals: Arc<Refusals>,
     warnings: Throttle,
     generations: AtomicU64,
-    /// The feature without which a connection is refused, and the reason that its peer is given.
+    /// The capability without which a connection is refused, and the reason that its peer is given.
     required: RwLock<Option<(Capability, String)>>,
     /// As [`PeerLimits::clock_window_ms`], which only gives the first value.
     clock_window_ms: AtomicU64,
@@ -204,7 +204,8 @@ impl PeerMesh {
         let members = Members::default();
         let refusals = Arc::new(Refusals::default());
         let allowed = allow_members(&members, &refusals);
-        let mut server = tls::server_config(&config.key, allowed, WireProtocol::Peer)?;
+        let mut server =
+            tls::server_config(&config.key, allowed, tls::Alpn::accepting(WireProtocol::Peer))?;
         harden(&mut server, &limits.transport, limits.handshakes.half_open_max);
         let (address, socket) = config.port.into_parts();
         let settings = endpoint_config(&config.key, Audience::Peers, &limits.transport);
@@ -274,19 +275,7 @@ impl PeerMeshHandle {
     /// Queues a frame for one peer. False when it was dropped, which is also counted: no connection, a full queue, a
     /// frame that is empty or over the cap.
     pub fn send(&self, to: ReplicaId, class: Class, frame: Bytes) -> bool {
-        self.send_if(to, None, class, frame)
-    }
-
-    /// Like [`Self::send`] for a frame that may need a feature. False, and not counted as a drop, if the connection's
-    /// version lacks the feature.
-    pub fn send_if(
-        &self,
-        to: ReplicaId,
-        feature: Option<Feature>,
-        class: Class,
-        frame: Bytes,
-    ) -> bool {
-        self.queue(To::One(to), feature.map(Capability::from), class, &frame, &[]) > 0
+        self.send_many([(to, class, frame)]) > 0
     }
 
     /// Queues an engine's message. Returns for how many peers it was queued: a peer is left out if its version lacks the
@@ -344,19 +333,7 @@ impl PeerMeshHandle {
 
     /// Queues one frame for all peers; they share its memory. Returns how many of them it was queued for.
     pub fn broadcast(&self, class: Class, frame: &Bytes) -> usize {
-        self.broadcast_if(None, class, frame)
-    }
-
-    /// Like [`Self::broadcast`] for a frame that may need a feature: peers whose version lacks it are left out.
-    pub fn broadcast_if(&self, feature: Option<Feature>, class: Class, frame: &Bytes) -> usize {
-        self.queue(To::Others, feature.map(Capability::from), class, frame, &[])
-    }
-
-    /// The version that the connection to a peer speaks; `None` if there is no connection.
-    pub fn version(&self, peer: ReplicaId) -> Option<Version> {
-        let members = self.0.members.read();
-        let live = members.get(&peer)?.live.lock();
-        live.as_ref().map(|live| live.version)
+        self.queue(To::Others, None, class, frame, &[])
     }
 
     /// The peers with a connection now, in the order of their ids.
@@ -416,12 +393,7 @@ impl PeerMeshHandle {
         }
     }
 
-    /// Closes the connections that lack this feature, and refuses them from now on. Their peers log the reason.
-    pub fn require(&self, feature: Feature, reason: &str) {
-        self.require_capability(feature.into(), reason);
-    }
-
-    /// As [`Self::require`], for a capability of any release.
+    /// Closes the connections that lack this capability, and refuses them from now on. Their peers log the reason.
     pub fn require_capability(&self, capability: Capability, reason: &str) {
         *self.0.required.write() = Some((capability, reason.to_owned()));
         for member in self.0.members.read().values() {

@@ -70,6 +70,10 @@ struct Rogue {
     limits: TransportLimits,
 }
 
+/// The versions that release 0.8 speaks.
+const ALPN_PEER: &[u8] = b"conclave-peer/6";
+const ALPN_CLIENT: &[u8] = b"conclave-client/13";
+
 impl Rogue {
     fn new(key: Arc<SecretKey>, alpn: &'static [u8]) -> Self {
         Self::on(LOOPBACK, key, alpn)

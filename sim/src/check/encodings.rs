@@ -1,7 +1,7 @@
 //! Encodings: earlier releases never meet a change that they cannot decode, unless their operators were left behind.
 //!
 //! A replica votes for a switch only if that will take effect, and neither votes for nor journals one without its
-//! operator's consent. It votes for a change of members only after the switch. Clients are sent no change but a Rejoin.
+//! operator's consent. It votes for a change of members only after the switch.
 
 use super::switches::is_complete;
 use super::{Check, Fact, Roles};
@@ -62,12 +62,6 @@ impl Check for Encodings {
                     && self.proposed.contains_key(&signed.digest) =>
             {
                 self.committed.insert(signed.digest);
-            }
-            Fact::ToldEnds { replica, ends } => {
-                let mut changes = ends.iter().filter_map(|end| end.batch.change.as_ref());
-                if changes.any(|change| !matches!(change, Change::Rejoin(_))) {
-                    return Err(format!("r{replica} sends a client a change of a later release"));
-                }
             }
             _ => {}
         }

@@ -79,7 +79,7 @@ use conclave_consensus::common::dispute::Dispute;
 use conclave_consensus::common::epoch_chain::{EpochChain, EpochLink};
 use conclave_consensus::common::membership::{Genesis, Membership};
 use conclave_consensus::common::message::{
-    Batch, BlockHeader, CheckpointCertificate, EpochEnd, SignedRequest,
+    Batch, BlockHeader, CheckpointCertificate, SignedRequest,
 };
 use conclave_consensus::common::outcome;
 use conclave_consensus::common::types::{ClientId, Epoch, ReplicaId, Sequence, Term, Timestamp};
@@ -235,8 +235,6 @@ pub enum Fact<'a> {
     Undecoded { replica: u16, epoch: Epoch, from: u16, frame: &'a [u8], reason: &'a Reject },
     /// A replica without a vote would report that it is ready for one.
     Ready { replica: u16, has_journal: bool },
-    /// A replica that is no traitor sends these ends of epochs to a client.
-    ToldEnds { replica: u16, ends: &'a [EpochEnd] },
     /// A replica halts at a switch to which its operator has not consented.
     LeftBehind { replica: u16, version: ClusterVersion },
     /// The registry after the highest block that a sound replica executed, and one that is loaded from that replica's rows.

@@ -15,7 +15,6 @@ use conclave_consensus::common::message::{Request, RequestBody, SignedRequest};
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::common::wire;
 use conclave_crypto::PublicKey;
-use conclave_crypto::versions::{Capability, Feature, Version, WireProtocol};
 use std::sync::Arc;
 
 /// Shortest and longest time that a new process takes to connect to each replica, microseconds.
@@ -80,13 +79,13 @@ impl Client {
         self.disconnected(fabric, history, replica);
         self.unconnected.remove(&replica);
         self.wiretap.on_news();
-        self.core.on_connected(ReplicaId(replica), version(fabric, replica), fabric.now_ms());
+        self.core.on_connected(ReplicaId(replica), fabric.now_ms());
         self.go_on(fabric, history);
     }
 
     /// Handles the end of a connection.
     pub fn disconnected(&mut self, fabric: &mut Fabric, history: &mut History, replica: u16) {
-        if self.core.version(ReplicaId(replica)).is_some() {
+        if self.core.connected().any(|it| it == ReplicaId(replica)) {
             self.wiretap.on_news();
             self.core.on_disconnected(ReplicaId(replica), fabric.now_ms());
             self.go_on(fabric, history);
@@ -135,7 +134,7 @@ impl Client {
         fabric.trace.line(fabric.now, format_args!("c{client} dials the voters {members:?}"));
         self.followed_at = fabric.now;
         for replica in members {
-            if self.core.version(ReplicaId(replica)).is_none() {
+            if self.core.connected().all(|it| it != ReplicaId(replica)) {
                 let after = self.random.between(CONNECT.0, CONNECT.1);
                 fabric.schedule(after, Event::Dialled { client, replica });
             }
@@ -195,18 +194,4 @@ pub(super) fn core(
         heartbeat_ms: HEARTBEAT_MS,
         spread,
     })
-}
-
-/// The version that the release of this replica speaks with clients.
-fn version(fabric: &Fabric, replica: u16) -> Version {
-    let with_peers = fabric.version(replica, replica);
-    // The first release had no Raft.
-    let is_first =
-        with_peers == WireProtocol::Peer.first() && fabric.genesis.faults().replicas_may_lie();
-    let is_of_release = |it: &Version| {
-        (with_peers.has(Feature::Governance) || !it.has(Feature::Browsing))
-            && (with_peers.supports(Capability::ClusterVersion4) || !it.supports(Capability::Seals))
-    };
-    let later = WireProtocol::Client.versions().find(is_of_release).filter(|_| !is_first);
-    later.unwrap_or(WireProtocol::Client.first())
 }

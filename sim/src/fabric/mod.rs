@@ -28,7 +28,6 @@ use conclave_consensus::common::in_flight::Transmission;
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::types::{Sequence, Timestamp};
 use conclave_crypto::digest::Digest;
-use conclave_crypto::versions::{Version, WireProtocol};
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::sync::Arc;
@@ -346,8 +345,8 @@ pub struct Fabric {
     pub cluster: Digest,
     /// The number of replicas, spare ones included.
     pub n: u16,
-    /// The newest version of the protocol between replicas that each of them speaks.
-    versions: Vec<Version>,
+    /// Whether replicas show their candidacies, and hand over before they stop.
+    pub hands_over: bool,
     /// The number of clients, hostile ones included.
     pub clients: u16,
     /// Frames sent.
@@ -401,7 +400,7 @@ impl Fabric {
             cluster: genesis.cluster(),
             genesis,
             n: n as u16,
-            versions: vec![WireProtocol::Peer.newest(); n],
+            hands_over: true,
             clients: clients as u16,
             frames: 0,
             views_left: 0,
@@ -413,56 +412,10 @@ impl Fabric {
         }
     }
 
-    /// In a third of the seeds, lets each replica run any release. The choice has a generator of its own, so that it
-    /// changes nothing else that follows from the seed.
-    pub fn mix_versions(&mut self, seed: u64) {
-        let mut random = Random::new(seed ^ u64::from_be_bytes(*b"versions"));
-        if random.chance(333) {
-            let ends = [WireProtocol::Peer.newest(), WireProtocol::Peer.first()];
-            self.versions.fill_with(|| *random.pick(&ends));
-            // The versions in between are drawn last, so that a new one changes no earlier draw.
-            let later: Vec<Version> =
-                WireProtocol::Peer.versions().filter(|it| *it != ends[1]).collect();
-            for version in self.versions.iter_mut().filter(|it| **it == ends[0]) {
-                *version = *random.pick(&later);
-            }
-        }
-    }
-
-    /// Lets a replica run any release.
-    pub fn run_older(&mut self, id: u16, random: &mut Random) {
-        let known: Vec<Version> = WireProtocol::Peer.versions().collect();
-        self.versions[usize::from(id)] = *random.pick(&known);
-    }
-
-    /// Lets a replica run the newest release. Returns whether it ran an older one.
-    pub fn run_newest(&mut self, id: u16) -> bool {
-        let newest = WireProtocol::Peer.newest();
-        std::mem::replace(&mut self.versions[usize::from(id)], newest) != newest
-    }
-
-    /// Lets a replica run the first release.
-    pub fn run_first(&mut self, id: u16) {
-        self.versions[usize::from(id)] = WireProtocol::Peer.first();
-    }
-
-    /// Whether a replica runs the newest release.
-    #[must_use]
-    pub fn runs_newest(&self, id: u16) -> bool {
-        self.versions[usize::from(id)] == WireProtocol::Peer.newest()
-    }
-
     /// The connection of the operators, which follows those of the clients. No partition cuts it.
     #[must_use]
     pub fn operators(&self) -> u16 {
         self.clients
-    }
-
-    /// The version that the connection between two replicas speaks: the newest that both have.
-    #[must_use]
-    pub fn version(&self, one: u16, other: u16) -> Version {
-        let [one, other] = [one, other].map(|id| self.versions[usize::from(id)]);
-        std::cmp::min_by_key(one, other, |version| version.number())
     }
 
     /// Schedules an event `after` microseconds from the present time.
@@ -553,21 +506,6 @@ mod tests {
             );
         }
         assert_eq!(fabric.now, 5);
-    }
-
-    #[test]
-    fn some_seeds_mix_versions_and_a_connection_speaks_the_older_one() {
-        let (first, newest) = (WireProtocol::Peer.first(), WireProtocol::Peer.newest());
-        let mut mixed = 0;
-        for seed in 0..100 {
-            let mut fabric = fabric();
-            fabric.mix_versions(seed);
-            if fabric.versions[..2] == [newest, first] {
-                mixed += 1;
-                assert_eq!([fabric.version(0, 1), fabric.version(1, 0)], [first; 2]);
-            }
-        }
-        assert!((1..30).contains(&mixed), "{mixed}");
     }
 
     #[test]

@@ -4,7 +4,7 @@ use super::unequal::of;
 use super::{Mistake, Shape, mistake};
 use crate::check::keeping;
 use crate::plan::unequal::Unequal::{
-    FarLeader, FeignedDistance, HastyRestart, LateNomination, NamedLeader, OldRestart,
+    AbruptRestart, FarLeader, FeignedDistance, HastyRestart, LateNomination, NamedLeader,
     RollingRestart, Transfer,
 };
 use crate::world::unequal::{ALL_VOTE, HANDS_OVER, KEEPS_LEADER, LEADS_FROM_NEAR, NAMED_LEADS};
@@ -15,7 +15,7 @@ pub(super) const ALL: &[Mistake] = &[
         "stopped-primary-awaited",
         "backups wait for a primary that has closed its connections in order to stop",
         &[HANDS_OVER],
-        &[of(OldRestart)],
+        &[of(AbruptRestart)],
     ),
     mistake(
         "unwitnessed-stop-counts",

@@ -96,12 +96,6 @@ pub(super) const ALL: &[Mistake] = &[
         &[lying("consent-splitter")],
     ),
     mistake(
-        "released-client-gets-new-change",
-        "clients are sent changes that released ones cannot decode",
-        &["earlier releases can follow"],
-        CALM,
-    ),
-    mistake(
         "ambiguous-revision-reported",
         "a read reports the revision of a block that writes its key again",
         &["no lost update"],

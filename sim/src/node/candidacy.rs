@@ -8,9 +8,9 @@ use conclave_consensus::agreement::engine::Engine as _;
 use conclave_consensus::common::types::ReplicaId;
 
 impl<E: Simulated> Node<E> {
-    /// Shows the peers its candidacy after a tick. Earlier releases have none.
+    /// Shows the peers its candidacy after a tick.
     pub(super) fn show_candidacy(&self, fabric: &mut Fabric) {
-        let Some(process) = self.process.as_ref().filter(|_| fabric.runs_newest(self.id)) else {
+        let Some(process) = self.process.as_ref().filter(|_| fabric.hands_over) else {
             return;
         };
         let Some(mut candidacy) = process.replica.engine().candidacy() else { return };

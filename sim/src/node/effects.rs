@@ -391,14 +391,10 @@ impl<E: Simulated> Node<E> {
             To::One(target) => target.0..target.0 + 1,
             To::Others => 0..fabric.n,
         };
-        let (capability, payloads) = (E::capability(message), E::payloads(message));
+        let payloads = E::payloads(message);
         let Some(process) = &self.process else { return };
         let targets: Vec<(u16, Option<Transmission>)> = targets
-            .filter(|target| {
-                *target != replica
-                    && fabric.links.are_connected(replica, *target)
-                    && capability.is_none_or(|it| fabric.version(replica, *target).supports(it))
-            })
+            .filter(|target| *target != replica && fabric.links.are_connected(replica, *target))
             .filter_map(|target| match payloads[..] {
                 [] => Some((target, None)),
                 _ => Some((target, Some(process.links.in_flight(target).begin(&payloads)?))),

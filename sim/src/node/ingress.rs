@@ -16,7 +16,6 @@ use conclave_consensus::common::types::{ClientId, Sequence};
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::storage::StorageError;
 use conclave_consensus::host::{self, IngressOutput, Offence, ReplicaEvent};
-use conclave_crypto::versions::Capability;
 use conclave_crypto::{PublicKey, simulation};
 use std::sync::Arc;
 use std::time::Duration;
@@ -55,7 +54,7 @@ impl<E: Simulated> Node<E> {
             }
             return;
         }
-        let (output, offence) = process.ingress.frame(client, id, frame, || true);
+        let (output, offence) = process.ingress.frame(client, id, frame);
         let full = process.inbox.len().max(process.tasks.len()) >= REQUESTS_MAX;
         if matches!(output, IngressOutput::Verify(_) | IngressOutput::Lookup(_)) {
             fabric.saw(&Fact::TookRequest { replica: self.id });
@@ -100,8 +99,6 @@ impl<E: Simulated> Node<E> {
     pub(crate) fn follow_seals(&mut self, fabric: &mut Fabric, client: u16) {
         self.announce_seals(fabric);
         let process = self.process.as_ref();
-        let process = process
-            .filter(|_| fabric.version(self.id, self.id).supports(Capability::ClusterVersion4));
         let Some(frame) = process.and_then(|it| it.ingress.follow_seals(client, true)) else {
             return;
         };
@@ -202,8 +199,6 @@ impl<E: Simulated> Node<E> {
         }
         if let NodeFrame::Replies(replies) = frame {
             fabric.saw(&Fact::Attested { replica: self.id, header: &replies.header });
-        } else if let NodeFrame::EpochEnds(ends) = frame {
-            fabric.saw(&Fact::ToldEnds { replica: self.id, ends });
         }
         self.tell(fabric, client, wire::encode(frame));
     }

@@ -361,9 +361,6 @@ impl<E: Simulated> Node<E> {
 
     /// Tells the replica that a connection to this peer came up.
     pub fn connected(&mut self, fabric: &mut Fabric, peer: u16) {
-        if let Some(process) = &mut self.process {
-            process.transfer.set_version(ReplicaId(peer), fabric.version(self.id, peer));
-        }
         self.queue(fabric, ReplicaEvent::Input(Input::Connected(ReplicaId(peer))));
     }
 

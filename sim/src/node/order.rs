@@ -17,7 +17,7 @@ use conclave_consensus::common::membership::{Member, Membership};
 use conclave_consensus::common::message::EpochEnd;
 use conclave_consensus::common::types::{ClientId, ReplicaId, Sequence, SessionId};
 use conclave_consensus::common::version::Consent;
-use conclave_crypto::versions::{Capability, Feature};
+use conclave_crypto::versions::Capability;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeSet, VecDeque};
 use std::fmt;
@@ -196,10 +196,6 @@ impl<E: Engine> Engine for Counted<E> {
 
     fn payloads(message: &E::Message) -> Vec<Payload> {
         E::payloads(message)
-    }
-
-    fn feature(message: &E::Message) -> Option<Feature> {
-        E::feature(message)
     }
 
     fn slot_step(message: &E::Message) -> Option<SlotStep> {

@@ -34,7 +34,6 @@ pub(crate) fn transfer_of<E: Simulated>(
     let mut host = TransferHost::new(storage, reader, members, cluster, check);
     for peer in (0..fabric.n).filter(|peer| *peer != id && fabric.links.are_connected(id, *peer)) {
         host.add_peer(ReplicaId(peer));
-        host.set_version(ReplicaId(peer), fabric.version(id, peer));
     }
     host
 }
@@ -42,9 +41,7 @@ pub(crate) fn transfer_of<E: Simulated>(
 impl<E: Simulated> Node<E> {
     /// Handles a frame on the channel of state transfer.
     pub fn transfer_frame(&mut self, fabric: &mut Fabric, from: u16, bytes: &[u8]) {
-        // An older release cannot decode a newer message.
-        let known = |it: &TransferMessage| fabric.version(self.id, from).carries(it.feature());
-        let Some(message) = TransferMessage::decode(bytes).ok().filter(known) else {
+        let Ok(message) = TransferMessage::decode(bytes) else {
             return self.charge(fabric, &keys::replica(from).public(), Offence::Broken);
         };
         let now_ms = fabric.now_ms();
@@ -127,9 +124,6 @@ impl<E: Simulated> Node<E> {
         frame: Vec<u8>,
     ) {
         let (now, from) = (fabric.now, self.id);
-        // The node's mesh would drop the message. Versions only rise in a run, so here it shows a bug.
-        let is_known = fabric.version(from, to.0).carries(message.feature());
-        assert!(is_known, "r{from} sends r{} a message that their connection lacks", to.0);
         if fabric.trace.is_read() {
             let what = format!("{message:?}");
             let what: String = what.chars().take(90).collect();

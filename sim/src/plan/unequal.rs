@@ -64,8 +64,8 @@ pub enum Unequal {
     OneReplyShort,
     /// One member after the other is stopped and started
     RollingRestart,
-    /// The same, and none hands over, as with release 0.7
-    OldRestart,
+    /// The same, and none hands over
+    AbruptRestart,
     /// All members are restarted within a moment, so that at times no quorum runs
     HastyRestart,
     /// The leader's operator names the last in turn as its successor; with PBFT the first has crashed
@@ -87,7 +87,7 @@ impl Unequal {
         match self {
             Self::FalseAlarm
             | Self::OneReplyShort
-            | Self::OldRestart
+            | Self::AbruptRestart
             | Self::HastyRestart
             | Self::FeignedDistance
             | Self::LateNomination => protocol == Protocol::Pbft,
@@ -97,25 +97,6 @@ impl Unequal {
             }
             _ => true,
         }
-    }
-
-    /// Whether it is about who leads. All replicas then run the newest release, unless the situation says otherwise.
-    pub(crate) fn is_of_leaders(self) -> bool {
-        use Unequal::{
-            FarLeader, FeignedDistance, HastyRestart, LateNomination, NamedLeader, OldRestart,
-            RollingRestart, Transfer,
-        };
-        matches!(
-            self,
-            RollingRestart
-                | OldRestart
-                | HastyRestart
-                | Transfer
-                | FarLeader
-                | NamedLeader
-                | FeignedDistance
-                | LateNomination
-        )
     }
 }
 
@@ -186,7 +167,7 @@ fn add_load(plan: &mut Plan, unequal: Unequal, random: &mut Random) {
             (plan.heal_at, plan.tick) = (15 * SECOND, 20_000);
             plan.clients = vec![steady(20, random.between(400, 600) * 1_000, 8, 0)];
         }
-        Unequal::RollingRestart | Unequal::OldRestart => restart_in_turn(plan, random),
+        Unequal::RollingRestart | Unequal::AbruptRestart => restart_in_turn(plan, random),
         Unequal::HastyRestart => restart_in_haste(plan, random),
         Unequal::Transfer => {
             if plan.protocol == Protocol::Pbft {

@@ -21,6 +21,7 @@ use conclave_consensus::common::version::{ClusterVersion, Consent, LeftBehind};
 use conclave_consensus::common::wire;
 use conclave_crypto::PublicKey;
 use conclave_crypto::signature::Signed;
+use std::collections::BTreeSet;
 
 /// Time between two turns of the operators and the transports, microseconds.
 const TURN: u64 = 5_000;
@@ -37,6 +38,8 @@ pub(super) struct Changing {
     /// The consents to the newest version that follow those, if they name an earlier one.
     later_upgrades: Vec<Option<Upgrade>>,
     first_version: ClusterVersion,
+    /// The replicas whose operators install a release before their first consent, and so restart them.
+    restarting: BTreeSet<u16>,
     /// The peers that each engine named when its process last ran.
     peers: Vec<Vec<Member>>,
     /// When each client last knew the newest voters, microseconds; `None` unless nothing fails in this run.
@@ -60,6 +63,7 @@ impl<E: Simulated> World<E> {
         } else {
             plan.version_before_newest
         };
+        let mut restarting = BTreeSet::new();
         for id in 0..self.fabric.n {
             let home = &mut self.nodes[usize::from(id)].home;
             if id >= n {
@@ -68,7 +72,9 @@ impl<E: Simulated> World<E> {
                 home.members.clone_from(&founders);
             }
             match plan.upgrades.get(usize::from(id)) {
-                Some(Upgrade { at: 1.., .. }) => self.fabric.run_older(id, &mut plan.random),
+                Some(Upgrade { at: 1.., .. }) => {
+                    restarting.extend((plan.random.below(6) > 0).then_some(id))
+                }
                 Some(upgrade) => self.consent(id, first, upgrade.leaves_behind.clone()),
                 None => self.consent(id, first, LeftBehind::Anybody),
             }
@@ -82,6 +88,7 @@ impl<E: Simulated> World<E> {
             operators: Operators::new(&mut plan, n),
             upgrades: plan.upgrades.into_iter().map(|it| (it.at > 0).then_some(it)).collect(),
             first_version: first,
+            restarting,
             later_upgrades: plan.later_upgrades.into_iter().map(Some).collect(),
             peers: vec![Vec::new(); self.nodes.len()],
             informed_at: is_quiet.then(|| vec![0; self.clients.len()]),
@@ -222,7 +229,8 @@ impl<E: Simulated> World<E> {
     /// Gives an operator's consent when it is due, after the newest release is installed.
     fn upgrade(&mut self, id: u16) {
         let (now, is_healed) = (self.fabric.now, self.healed_at.is_some());
-        let Some(Changing { upgrades, later_upgrades, first_version, .. }) = &mut self.changing
+        let Some(Changing { upgrades, later_upgrades, first_version, restarting, .. }) =
+            &mut self.changing
         else {
             return;
         };
@@ -234,7 +242,7 @@ impl<E: Simulated> World<E> {
         let Some(Upgrade { leaves_behind, .. }) = due else { return };
         let line = format_args!("r{id} consents to version {version}: {leaves_behind:?}");
         self.fabric.trace.line(now, line);
-        if self.fabric.run_newest(id) {
+        if restarting.remove(&id) {
             self.restart(id);
         }
         self.consent(id, version, leaves_behind);
@@ -371,11 +379,9 @@ impl<E: Simulated> World<E> {
             (&self.nodes[usize::from(id)], self.nodes[usize::from(peer)].home.key.public());
         let peers = self.changing.iter().flat_map(|it| &it.peers[usize::from(id)]);
         let knows = peers.chain(&node.home.members).any(|it| it.id.0 == peer && it.key == key);
-        let needed = node.roster().and_then(|roster| roster.configuration.version.capability());
-        let is_too_old = needed.is_some_and(|it| !self.fabric.version(id, peer).supports(it));
         node.home.standing == Standing::Serving
             && !node.is_gone()
-            && (node.traitor.is_some() || knows && !is_too_old)
+            && (node.traitor.is_some() || knows)
     }
 
     fn connection_changed(&mut self, one: u16, other: u16, connects: bool) {

@@ -200,12 +200,6 @@ impl<E: Simulated> World<E> {
         (fabric.application, fabric.liars_nominate) = (plan.application, plan.has_hand_overs);
         plan.bandwidth.inspect(|it| fabric.limit_bandwidth(it.bytes_per_ms));
         fabric.backups = Backups::of(plan.seed, plan.story.is_none());
-        // The first releases have neither Tendermint nor independent replicas.
-        let needs_newest = E::PROTOCOL.rotates() || !plan.independent.is_empty();
-        let is_of_leaders = plan.unequal.is_some_and(Unequal::is_of_leaders);
-        if plan.members.is_none() && slow.is_none() && !needs_newest && !is_of_leaders {
-            fabric.mix_versions(plan.seed);
-        }
         for (client, replica, by) in &plan.far {
             let end = fabric.client_end(*client);
             fabric.links.move_apart(end, (*replica).into(), *by);

@@ -46,9 +46,7 @@ impl<E: Simulated> World<E> {
             Some(Unequal::Junk | Unequal::Needed) => self.fabric.junk = [(1, JUNK_RATES[1])].into(),
             Some(Unequal::Far) => self.fabric.round_trip_ms = 2 * FAR_DELAY / 1000,
             Some(Unequal::OneReplyShort) => self.fabric.junk = [(0, JUNK_RATES[1])].into(),
-            Some(Unequal::OldRestart) => {
-                (0..self.fabric.n).for_each(|id| self.fabric.run_first(id))
-            }
+            Some(Unequal::AbruptRestart) => self.fabric.hands_over = false,
             Some(Unequal::FeignedDistance) => {
                 self.fabric.links.move_apart(0, last, OVERSEAS);
                 self.fabric.feigns_distance = Some(1);
@@ -83,7 +81,7 @@ impl<E: Simulated> World<E> {
                 let (learned_ms, base_ms) = (self.learned_timeout_ms(), self.timeout() / 1000);
                 self.expect_at_most(TIMEOUTS_RECOVER, "the timeout in ms", learned_ms, base_ms);
             }
-            Some(Unequal::RollingRestart | Unequal::OldRestart | Unequal::Transfer) => {
+            Some(Unequal::RollingRestart | Unequal::AbruptRestart | Unequal::Transfer) => {
                 self.judge_hand_overs()
             }
             Some(Unequal::HastyRestart) => {

@@ -3,10 +3,13 @@
 
 use super::super::*;
 use conclave_config::dial::system_resolver;
-use conclave_crypto::framing::{ALPN_CLIENT, ALPN_PEER};
 use conclave_crypto::keys::{PublicKey, SecretKey};
 use conclave_crypto::tls::{client_config, server_config};
 use std::net::{Ipv4Addr, Ipv6Addr};
+
+/// The versions that release 0.8 speaks.
+const ALPN_PEER: &[u8] = b"conclave-peer/6";
+const ALPN_CLIENT: &[u8] = b"conclave-client/13";
 
 const REPLICA: u8 = 1;
 const CLIENT: u8 = 2;
@@ -137,10 +140,10 @@ async fn each_refusal_is_told_with_its_cause() {
             Mismatch::OtherService,
         ),
         (
-            Replica { alpn: b"conclave-client/999", ..right },
+            Replica { alpn: b"conclave-client/12", ..right },
             CLIENT,
             REPLICA,
-            "run compatible releases",
+            "upgrade it to 0.8 or later",
             Mismatch::OtherService,
         ),
         (

@@ -120,19 +120,6 @@ pub(super) fn warnings_of_voters(
             "two voters tolerate no fault: if either is lost, the other can neither write nor replace it".to_owned(),
         );
     }
-    let is_kept = |voter: &&Member| {
-        let first = genesis.membership.member(voter.id);
-        first.is_some_and(|it| it.key == voter.key && it.client_address == voter.client_address)
-    };
-    let (before, after) =
-        (present.iter().filter(is_kept).count(), next.iter().filter(is_kept).count());
-    let needed = genesis.sizes().f_plus_one();
-    if before >= needed && after < needed {
-        warnings.push(format!(
-            "after this, fewer than {needed} replicas of the genesis keep their keys and addresses, so clients of \
-             release 0.3 and earlier stop working; upgrade them first, and give new homes a members file"
-        ));
-    }
     warnings
 }
 

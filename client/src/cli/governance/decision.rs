@@ -70,7 +70,7 @@ impl Decision {
     ) -> Self {
         consequences::of_configuration(overview, motion).iter().for_each(|warning| warn(warning));
         let (subject, runs) = (motion.to_string(), ["configuration", "setup"]);
-        Self { request, subject, runs, options: " (with release 0.6 or later)".to_owned() }
+        Self { request, subject, runs, options: String::new() }
     }
 
     /// A vote for a motion. This prints what the evidence proves, and the warnings.

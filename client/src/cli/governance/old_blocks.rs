@@ -110,7 +110,7 @@ fn first_lacked(rows: &[DetailedStatus], leaver: ReplicaId, from: Sequence) -> O
     ranges.is_empty().then_some(from)
 }
 
-/// The first and the last of the blocks that a replica reports to have. The first releases do not say where theirs begin.
+/// The first and the last of the blocks that a replica reports to have.
 fn blocks_of(row: &DetailedStatus) -> Option<(Sequence, Sequence)> {
     let last = row.replica.status.as_ref().ok()?.height;
     let first =

@@ -46,14 +46,9 @@ impl<'a> Connectivity<'a> {
 
     /// Whether so many replicas report a connection with this one that one of them tells the truth.
     pub(crate) fn is_reached_by_others(&self, replica: &DetailedStatus) -> bool {
-        let replied = self.rows.iter().filter(|row| row.replica.status.is_ok()).count();
         let reports = |row: &&DetailedStatus| {
-            let Ok(status) = &row.replica.status else { return false };
-            match row.details.as_ref().and_then(|details| details.disconnected.as_ref()) {
-                Some(disconnected) => !disconnected.contains(&replica.replica.member.id),
-                // Earlier releases report only a number, which shows that they reach some of those that did not reply.
-                None => status.peers_up as usize >= replied,
-            }
+            let disconnected = row.details.as_ref().and_then(|it| it.disconnected.as_ref());
+            disconnected.is_some_and(|it| !it.contains(&replica.replica.member.id))
         };
         let needed = if self.faults.replicas_may_lie() { self.sizes.f_plus_one() } else { 1 };
         self.rows.iter().filter(reports).count() >= needed

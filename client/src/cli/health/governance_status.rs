@@ -83,7 +83,6 @@ impl Survey {
     }
 
     fn new(sizes: Quorums, rows: Vec<DetailedStatus>) -> Self {
-        // Earlier releases report no version.
         let reported = |row: &DetailedStatus| row.details.as_ref()?.cluster_version;
         let replied = rows.iter().filter(|row| row.replica.status.is_ok());
         let mut versions: Vec<_> =

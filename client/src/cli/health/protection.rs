@@ -71,7 +71,7 @@ impl<'a> Protection<'a> {
             findings.push(finding(
                 "own-replica-not-independent",
                 problem,
-                "Run `conclave-node independent` on its machine, and restart it with release 0.6 or later. A container also needs CONCLAVE_NODE_INDEPENDENT=true.",
+                "Run `conclave-node independent` on its machine, and restart it. A container also needs CONCLAVE_NODE_INDEPENDENT=true.",
             ));
         }
         Self { own, is_node: false, can_be_served, findings }

@@ -20,8 +20,7 @@ pub(super) fn explain(rows: &[DetailedStatus], common: &Common) -> Option<Findin
     let (cause, advice) = if common.node_home().is_some() {
         (
             "the others do not know this replica's key".to_owned(),
-            "It has not been admitted, was removed, or has a key from before a rotation; `/readyz` says more. Replicas of \
-             release 0.4 or earlier reply only to a client's home.",
+            "It has not been admitted, was removed, or has a key from before a rotation; `/readyz` says more.",
         )
     } else if was_accepted {
         (

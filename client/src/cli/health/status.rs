@@ -395,7 +395,7 @@ pub(crate) mod tests {
         assert_eq!(
             json_rows(&rows, four())[0]["last_suspicion"],
             Value::Null,
-            "a replica of the first release reports no suspicion"
+            "it has reported none"
         );
         let told = br#"{"last_suspicion":{"reason":"silent","epoch":0,"view":2,"time_ms":9}}"#;
         rows[1].details = Some(StatusDetails::decode(told).unwrap());

@@ -114,6 +114,6 @@ impl From<BrowseError> for Error {
         if let BrowseError::Client(error) = error {
             return error.into();
         }
-        Self::new(!matches!(error, BrowseError::OlderRelease), error.into())
+        Self::new(true, error.into())
     }
 }

@@ -198,8 +198,8 @@ impl<'a, P> Decoder<'a, P> {
         })
     }
 
-    /// Checks that a batch has no bundled request before the switch, since replicas of earlier releases could not follow.
-    /// Such a proposal is no evidence, which those releases could not verify.
+    /// Checks that a batch has no bundled request before the switch, as cluster version 1 has no bundles.
+    /// Such a proposal is refused without evidence, since that version defines none for it.
     fn bundles(&self, batch: &Batch) -> Result<(), Reject> {
         if self.configuration.is_governed()
             || !batch.requests.iter().any(|request| request.is_bundled())

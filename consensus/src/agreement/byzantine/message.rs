@@ -5,9 +5,7 @@
 use crate::agreement::engine::Committed;
 use crate::agreement::statements::certificate::{CommitCertificate, Short, Statement};
 use crate::common::in_flight::Payload;
-use crate::common::message::{
-    Batch, Change, CheckpointCertificate, CheckpointVote, EpochEnd, Rejoin,
-};
+use crate::common::message::{Batch, CheckpointCertificate, CheckpointVote, EpochEnd, Rejoin};
 use crate::common::types::{Epoch, ReplicaId, Sequence, View};
 use crate::common::version::Consent;
 use crate::common::wire;
@@ -137,28 +135,6 @@ impl Shared {
             | Self::OwnVotesQuery { .. } => false,
         }
     }
-
-    /// Whether the message has an encoding that releases without cluster versions cannot read.
-    pub(crate) fn needs_governance(&self) -> bool {
-        match self {
-            Self::Consents(_) => true,
-            Self::Body { batch, .. } => needs_governance(batch),
-            Self::Decided(decided) => needs_governance(&decided.batch),
-            Self::EpochEnd(end) => needs_governance(&end.batch),
-            Self::Checkpoint(_)
-            | Self::Status(_)
-            | Self::FetchBatch { .. }
-            | Self::FetchDecided { .. }
-            | Self::Stable(_)
-            | Self::Rejoin(_)
-            | Self::OwnVotesQuery { .. } => false,
-        }
-    }
-}
-
-/// Whether the batch has a change that releases without cluster versions cannot read.
-pub(crate) fn needs_governance(batch: &Batch) -> bool {
-    matches!(batch.change, Some(Change::Version(_) | Change::Configure(_)))
 }
 
 impl fmt::Display for Shared {

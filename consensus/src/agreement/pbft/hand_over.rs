@@ -135,7 +135,7 @@ impl Pbft {
         }
     }
 
-    /// Whether the primary has stopped without handing over, as those of release 0.7 do, and a quorum has stayed connected since.
+    /// Whether the primary has stopped before it has handed over, and a quorum has stayed connected since.
     pub(super) fn has_primary_stopped(&self) -> bool {
         self.core.stopped.contains(&self.primary())
             && !self.hand_over.unwitnessed.contains(&self.primary())

@@ -3,7 +3,7 @@
 //! A frame is the canonical encoding of [`Message`]: a u32 that names the variant, then its
 //! fields. Votes are 124 bytes. Only `decode` makes messages out of a peer's bytes.
 
-use crate::agreement::byzantine::message::{Shared, needs_governance};
+use crate::agreement::byzantine::message::Shared;
 use crate::agreement::statements::certificate::Short;
 use crate::common::in_flight::Payload;
 use crate::common::message::{
@@ -198,12 +198,6 @@ impl Message {
             | Self::OwnVotes(_)
             | Self::Proposed(_) => return None,
         })
-    }
-
-    /// Whether the message has an encoding that releases without cluster versions cannot read.
-    pub(super) fn needs_governance(&self) -> bool {
-        matches!(self, Message::PrePrepare(message) if needs_governance(&message.batch))
-            || self.shared().is_some_and(|shared| shared.needs_governance())
     }
 
     /// Bytes of the batch in a PRE-PREPARE, the only buffered message that has one.

@@ -82,7 +82,6 @@ use crate::common::message::{Batch, EpochEnd};
 use crate::common::quorum::Quorums;
 use crate::common::types::{ClientId, Epoch, ReplicaId, Sequence, SessionId, Timestamp, View};
 use crate::common::version::Consent;
-use conclave_crypto::versions::Feature;
 use conclave_crypto::{mistake, reached};
 use std::collections::BTreeSet;
 use std::collections::{BTreeMap, VecDeque};
@@ -364,10 +363,6 @@ impl Engine for Pbft {
 
     fn payloads(message: &Message) -> Vec<Payload> {
         message.payloads()
-    }
-
-    fn feature(message: &Message) -> Option<Feature> {
-        message.needs_governance().then_some(Feature::Governance)
     }
 
     fn view_step(message: &Message) -> Option<ViewStep> {

@@ -2,7 +2,7 @@
 //!
 //! Every ledger holds decided batches, each with its term. The leader sends a first run of them, and the follower asks
 //! for more until the leader's log reaches back far enough. A replica whose ledger lacks them says so, and the follower
-//! asks for a state instead. If the leader is silent, as earlier releases are in that case, the follower asks the other
+//! asks for a state instead. If the leader is silent, the follower asks the other
 //! replicas, and at last for a state too.
 //!
 //! Each FETCH that the follower repeats brings a whole run once more if the first one was not lost but slow, and the

@@ -229,7 +229,7 @@ impl Leadership {
 }
 
 /// Shortens the entries of an APPEND so that a change travels alone. A follower that cannot decode what comes after a
-/// switch still gets the switch, and one that may not get a change still gets the entries before it.
+/// switch still gets the switch.
 fn isolate_change(entries: &mut Vec<Entry>) {
     if let Some(at) = entries.iter().position(|entry| change_of(&entry.batch).is_some()) {
         entries.truncate(at.max(1));

@@ -11,7 +11,6 @@ use crate::common::types::{Sequence, Term};
 use crate::common::version::Consent;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
-use conclave_crypto::versions::Feature;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::sync::Arc;
@@ -205,21 +204,6 @@ impl Message {
         } else {
             Vec::new()
         }
-    }
-
-    /// The feature that a connection needs to carry the message. Earlier releases cannot decode a change.
-    pub(super) fn feature(&self) -> Option<Feature> {
-        let is_change = |entry: &Entry| change_of(&entry.batch).is_some();
-        let is_new = matches!(
-            self,
-            Self::Consents(_)
-                | Self::Replicas { .. }
-                | Self::ReplicasStored { .. }
-                | Self::NoBlocks { .. }
-        );
-        let has_change = matches!(self, Self::Append(append) if append.entries.iter().any(is_change))
-            || matches!(self, Self::Decided { entry, .. } if is_change(entry));
-        (is_new || has_change).then_some(Feature::Governance)
     }
 }
 

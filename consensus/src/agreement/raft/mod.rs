@@ -105,7 +105,6 @@ use crate::common::types::{ClientId, Epoch, ReplicaId, Sequence, SessionId, Term
 use crate::common::version::Consent;
 use crate::common::wire;
 use conclave_crypto::digest::Digest;
-use conclave_crypto::versions::Feature;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
@@ -474,10 +473,6 @@ impl Engine for Raft {
 
     fn payloads(message: &Message) -> Vec<Payload> {
         message.payloads()
-    }
-
-    fn feature(message: &Message) -> Option<Feature> {
-        message.feature()
     }
 
     fn view_step(message: &Message) -> Option<ViewStep> {

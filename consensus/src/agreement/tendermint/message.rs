@@ -3,7 +3,7 @@
 //! A frame is the canonical encoding of [`Message`]: a u32 that names the variant, then its fields.
 //! `docs/internals/tendermint.md` has the table of bytes. In a [`Statement`] the view is the round and the sequence is the height.
 
-use crate::agreement::byzantine::message::{Shared, Vote, needs_governance};
+use crate::agreement::byzantine::message::{Shared, Vote};
 use crate::agreement::statements::certificate::{
     CertificateError, CommitCertificate, Statement, keys_of, verify_quorum,
 };
@@ -194,12 +194,6 @@ impl Message {
     /// Whether only a voter may send this message. The shared layer judges its own messages.
     pub(super) fn needs_a_vote(&self) -> bool {
         !matches!(self, Self::Certificate(_) | Self::Forward { .. } | Self::Shared(_))
-    }
-
-    /// Whether the message has an encoding that needs cluster versions.
-    pub(super) fn needs_governance(&self) -> bool {
-        matches!(self, Self::Proposal(proposal) if needs_governance(&proposal.batch))
-            || matches!(self, Self::Shared(shared) if shared.needs_governance())
     }
 }
 

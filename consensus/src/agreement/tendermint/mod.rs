@@ -67,7 +67,6 @@ use crate::common::version::Consent;
 use crate::common::wire;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::mistake;
-use conclave_crypto::versions::Feature;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
@@ -278,10 +277,6 @@ impl Engine for Tendermint {
 
     fn payloads(message: &Message) -> Vec<Payload> {
         message.payloads()
-    }
-
-    fn feature(message: &Message) -> Option<Feature> {
-        message.needs_governance().then_some(Feature::Governance)
     }
 
     fn slot_step(message: &Message) -> Option<SlotStep> {

@@ -69,7 +69,7 @@ impl Tendermint {
 
     /// Gives a member its turns back once it is back from a stop. In an idle cluster it has no occasion to vote.
     pub(super) fn on_return(&mut self, peer: &Laggard<'_>) {
-        // Earlier releases say at once that they are back.
+        // A member that reports to be back may still lag too far to propose.
         let is_near = peer.report.decided.plus(RETURN_LAG_MAX) >= self.decided_through();
         if is_near && !self.is_returning(peer.id) && self.away.remove(&peer.id) {
             Arc::make_mut(&mut self.absent).remove(&peer.id);

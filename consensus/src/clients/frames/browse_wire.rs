@@ -1,7 +1,6 @@
 //! The frames by which a client fetches blocks, the changes of a key, proofs of rows and evidence files from one replica.
 //!
-//! These frames go only where a connection has the [feature of the query](Query::feature).
-//! Each is the byte `B`, with which no other frame begins, and a [`Frame`] in canonical encoding.
+//! Each frame is the byte `B`, with which no other frame begins, and a [`Frame`] in canonical encoding.
 //!
 //! A reply is one replica's word. A client checks it in two steps: the attestations of f+1 replicas prove a header
 //! ([`Query::Attest`]), and a Merkle path leads from each request and its result to that header ([`Entry`]). Every
@@ -15,7 +14,6 @@ use crate::execution::sessions::RequestPosition;
 use crate::execution::state_proof::{RowName, StateProof};
 use conclave_crypto::merkle::MerklePath;
 use conclave_crypto::signature::Signature;
-use conclave_crypto::versions::Feature;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
@@ -210,15 +208,6 @@ pub enum Unavailable {
     /// The query names too many rows, or a row that this key is not authorized to read.
     #[error("proves values only to clients, and not to owners")]
     Refused,
-}
-
-impl Query {
-    /// The feature that a connection needs to carry it.
-    #[must_use]
-    pub fn feature(&self) -> Feature {
-        let proves = matches!(self, Self::Prove { .. } | Self::Headers { .. });
-        if proves { Feature::StateProofs } else { Feature::Browsing }
-    }
 }
 
 impl<T: Serialize + DeserializeOwned> Frame<T> {

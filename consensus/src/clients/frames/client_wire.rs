@@ -3,9 +3,7 @@
 //! A client sends [`ClientFrame`]s to each replica and receives [`NodeFrame`]s. Only
 //! [`NodeFrame::Replies`] carries proof; everything else is one replica's unproven word.
 //!
-//! The encoding of the first release's frames never changes. On connections that have the feature
-//! [`StatusDetails`](conclave_crypto::versions::Feature::StatusDetails), a frame of [`StatusDetails`]
-//! goes before each [`NodeFrame::Status`].
+//! The encoding of these frames never changes. A frame of [`StatusDetails`] goes before each [`NodeFrame::Status`].
 
 use crate::agreement::engine::EngineStatus;
 use crate::agreement::evidence::Accusation;
@@ -56,8 +54,7 @@ pub enum ClientFrame {
         session: SessionId,
     },
     /// Asks for answers without signatures on this connection from now on: the client knows from the connection which
-    /// replica answers, and needs no receipts. Sent only where the connection has the feature
-    /// [`UnsignedAnswers`](conclave_crypto::versions::Feature::UnsignedAnswers).
+    /// replica answers, and needs no receipts.
     SkipSignatures,
 }
 

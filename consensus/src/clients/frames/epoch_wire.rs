@@ -1,7 +1,6 @@
 //! The frames by which a client follows changes of members and limits.
 //!
-//! They go only where a connection has the feature [`Epochs`](conclave_crypto::versions::Feature::Epochs). A client
-//! sends [`FOLLOW`] first. The replica replies with an [`Announcement`], and sends another whenever an epoch has ended,
+//! A client sends [`FOLLOW`] first. The replica replies with an [`Announcement`], and sends another whenever an epoch has ended,
 //! before any reply of the next epoch.
 //!
 //! | frame        | bytes                                            |
@@ -13,13 +12,12 @@ use crate::clients::frames::client_wire::NodeFrame;
 use crate::common::configuration::GOVERNANCE_BYTES_MAX;
 use crate::common::epoch_chain::EpochLink;
 use crate::common::membership::Limits;
-use crate::common::message::{Batch, Change, EpochEnd};
+use crate::common::message::{Batch, EpochEnd};
 use crate::common::rules::Rules;
 use crate::common::types::Epoch;
 use crate::common::version::ClusterVersion;
 use crate::common::wire::{self, WireError};
 use conclave_crypto::digest::Digest;
-use conclave_crypto::mistake;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -85,15 +83,12 @@ pub fn is_in(frame: &[u8]) -> bool {
     frame.starts_with(FOLLOW)
 }
 
-/// The reply to [`ClientFrame::EpochEnds`](crate::clients::frames::client_wire::ClientFrame::EpochEnds). Released clients can
-/// decode no change but a Rejoin, and no client reads the batch, so the null batch takes the place of all others.
+/// The reply to [`ClientFrame::EpochEnds`](crate::clients::frames::client_wire::ClientFrame::EpochEnds). No client reads the
+/// batches, so the null batch takes their place.
 #[must_use]
 pub fn ends_frame(mut ends: Vec<EpochEnd>) -> NodeFrame {
     for end in &mut ends {
-        let is_known = matches!(end.batch.change, Some(Change::Rejoin(_)));
-        if !is_known && !mistake!("released-client-gets-new-change") {
-            end.batch = Arc::new(Batch::null());
-        }
+        end.batch = Arc::new(Batch::null());
     }
     NodeFrame::EpochEnds(ends)
 }

@@ -1,7 +1,6 @@
 //! Queries for pages, and their results. A page is a stretch of a range of keys as it was at one revision.
 //!
-//! Queries travel in a [`Question`] on connections that have the feature
-//! [`Coordination`](conclave_crypto::versions::Feature::Coordination), and wait for their height like any other read.
+//! Queries travel in a [`Question`], and wait for their height like any other read.
 //! A replica may reply in several parts, whose tokens count up from that of the question.
 //!
 //! | field                                                    | bytes                                              |

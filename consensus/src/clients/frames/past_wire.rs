@@ -1,6 +1,6 @@
 //! The frames by which a client reads the [past](crate::execution::past) from one replica.
 //!
-//! They go only where a connection has [`Capability::Past`](conclave_crypto::versions::Capability::Past). Each is the byte `P`,
+//! Each is the byte `P`,
 //! with which no other frame begins, and a [`Frame`] in canonical encoding.
 //!
 //! Nothing proves that a page lacks no change, so a client takes only what f+1 replicas state alike.

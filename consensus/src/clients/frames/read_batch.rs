@@ -1,7 +1,6 @@
 //! Several reads in one [`Question`], and their results with the epoch in which they were read.
 //!
-//! A batch goes only where a connection has the feature
-//! [`QuorumReads`](conclave_crypto::versions::Feature::QuorumReads). It waits for its height like a single read. Its
+//! A batch waits for its height like a single read. Its
 //! reads are numbered from the question's token on. A replica may reply in several parts, each at its own height and
 //! with the number of its first read as the token.
 //!

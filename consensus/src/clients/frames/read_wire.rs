@@ -1,7 +1,6 @@
 //! The frames of reads that are not ordered: a client's question to one replica, and the answer.
 //!
-//! These frames go only where a connection has the feature [`Reads`](conclave_crypto::versions::Feature::Reads). Each
-//! is the byte `R`, with which no other frame begins, and a message in canonical encoding. An answer is one replica's
+//! Each frame is the byte `R`, with which no other frame begins, and a message in canonical encoding. An answer is one replica's
 //! word; how many equal answers a client needs follows from the cluster's [`Faults`](crate::common::quorum::Faults).
 
 use crate::common::wire::{self, WireError};
@@ -20,8 +19,7 @@ pub enum Consistency {
     /// The read sees the state at some height, which may be an old one.
     Stale,
     /// Linearizable as long as the replicas' clocks are right: a leader that holds a lease answers without asking the
-    /// other replicas. Only on connections that have the feature
-    /// [`Leases`](conclave_crypto::versions::Feature::Leases).
+    /// other replicas.
     Lease,
 }
 

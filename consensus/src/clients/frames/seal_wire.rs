@@ -1,7 +1,6 @@
 //! The frame by which a replica tells a client which prefixes are sealed, and which versions and expulsions are in force.
 //!
-//! It goes only where a connection has the capability [`Seals`](conclave_crypto::versions::Capability::Seals). The replica sends
-//! one unasked after its hello, so that it costs no round trip, and another whenever its content has changed.
+//! The replica sends one unasked after its hello, so that it costs no round trip, and another whenever its content has changed.
 //!
 //! | bytes | content                                       |
 //! |-------|-----------------------------------------------|

@@ -71,6 +71,12 @@ struct Admitted {
 }
 
 async fn admit(shared: &Arc<Shared>, connection: &Connection) -> Result<Admitted, End> {
+    if WireProtocol::Client.is_outdated(connection) {
+        return Err(End::Fault(
+            CloseCode::Version,
+            WireProtocol::Client.upgrade_advice().to_owned(),
+        ));
+    }
     let client = tls::peer_key(connection).ok_or_else(|| {
         End::Fault(CloseCode::NotAllowed, "the handshake showed no key".to_owned())
     })?;
@@ -121,7 +127,7 @@ fn describe_failure(error: &ConnectionError) -> String {
         }
         Some(TlsRefusal::Protocol) => {
             "it does not speak the protocol for clients: it took this port for the one \
-             between replicas, or is another release"
+             between replicas, or is of a much newer release"
                 .to_owned()
         }
         Some(TlsRefusal::Other(_)) | None => error.to_string(),

@@ -1,5 +1,5 @@
 //! Carries a replica's [`Candidacy`] to its peers, in a QUIC datagram: when it changes, and together with the time in case that one
-//! was lost. Earlier releases ignore a datagram that is longer than the time.
+//! was lost.
 
 use bytes::Bytes;
 use conclave_consensus::agreement::candidacy::Candidacy;

@@ -92,8 +92,11 @@ async fn admit(
     Ok(Some((member, send, receive)))
 }
 
-/// Refuses a connection that lacks a required feature. Before the hello every release logs the reason as a warning.
+/// Refuses a connection that is outdated or lacks a required capability. Before the hello every release logs the reason as a warning.
 fn check_version(mesh: &Mesh, connection: &Connection) -> Result<(), End> {
+    if WireProtocol::Peer.is_outdated(connection) {
+        return Err(End::Fault(CloseCode::Version, WireProtocol::Peer.upgrade_advice().to_owned()));
+    }
     let refusal = mesh.refusal(WireProtocol::Peer.version(connection));
     refusal.map_or(Ok(()), |reason| Err(End::Fault(CloseCode::Version, reason)))
 }
@@ -175,7 +178,8 @@ fn describe_failure(error: &ConnectionError) -> String {
         }
         Some(TlsRefusal::Protocol) => {
             "it does not speak the protocol between replicas: the ports for replicas and for \
-             clients are mixed up, or it runs a release that has no protocol in common with this one"
+             clients are mixed up, or it is older than release 0.8; then upgrade all replicas to 0.8 first, or stop \
+             them all and start the new release on their homes"
         }
         Some(TlsRefusal::Other(_)) | None => return error.to_string(),
     };

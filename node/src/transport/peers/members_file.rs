@@ -12,7 +12,7 @@ use bytes::Bytes;
 use conclave_config::dial::Host;
 use conclave_consensus::host::Offence;
 use conclave_crypto::framing::CloseCode;
-use conclave_crypto::versions::{Feature, WireProtocol};
+use conclave_crypto::versions::WireProtocol;
 use conclave_crypto::{PublicKey, SecretKey, TlsRefusal, tls};
 use quinn::Connection;
 use tokio::time::timeout;
@@ -78,10 +78,6 @@ async fn fetch(
     };
     let mut host = Host::new(address, Arc::clone(&mesh.resolver));
     let connection = connect::reach(mesh, &mut host, config.ok()?).await.ok()?;
-    if !WireProtocol::Peer.version(&connection).has(Feature::Governance) {
-        connection.close(CloseCode::Version.code(), b"only asked for the members file");
-        return None;
-    }
     let file = request(&connection).await;
     if own.public() == mesh.key.public() {
         let refusal = connection.close_reason().as_ref().and_then(TlsRefusal::of);

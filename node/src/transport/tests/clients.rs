@@ -1,9 +1,9 @@
 //! The endpoint for clients: replies, quotas, slow and silent clients.
 
 use conclave_consensus::common::types::ReplicaId;
-use conclave_crypto::framing::{ALPN_CLIENT, Role};
+use conclave_crypto::framing::Role;
 use conclave_crypto::transport_limits::NARROW_WINDOW;
-use conclave_crypto::versions::Feature;
+use conclave_crypto::versions::Capability;
 
 use super::*;
 
@@ -103,14 +103,24 @@ fn session(client: &Rogue, node: &Node) -> Session {
 }
 
 #[test]
-fn a_feature_is_used_only_on_connections_whose_client_knows_it() {
+fn a_capability_is_used_only_on_connections_whose_client_knows_it() {
     let node = Node::start(|_| {});
-    for (alpn, has) in [(ALPN_CLIENT, false), (b"conclave-client/2".as_slice(), true)] {
+    for (alpn, has) in [(ALPN_CLIENT, false), (b"conclave-client/14".as_slice(), true)] {
         let client = Rogue::new(key(1), alpn);
         let _session = session(&client, &node);
         let (connection, _) = node.connected();
-        assert_eq!(node.endpoint.has(connection, Feature::StatusDetails), has);
+        assert_eq!(node.endpoint.supports(connection, Capability::InForce), has);
     }
+}
+
+#[test]
+fn a_client_before_release_0_8_is_told_to_upgrade() {
+    let node = Node::start(|_| {});
+    let client = Rogue::new(key(1), b"conclave-client/1");
+    let connection = client.connect(node.address(), key(50).public()).unwrap();
+    let (code, reason) = client.closed(&connection);
+    assert_eq!(code, CloseCode::Version);
+    assert!(reason.contains("upgrade it to release 0.8 or later"), "{reason}");
 }
 
 #[test]

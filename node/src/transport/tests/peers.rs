@@ -6,8 +6,8 @@ use conclave_config::dial::{Resolver, system_resolver};
 use conclave_consensus::agreement::engine::To;
 use conclave_consensus::common::in_flight::Payload;
 use conclave_consensus::common::types::{ReplicaId, Sequence, Timestamp};
-use conclave_crypto::framing::{ALPN_PEER, Role};
-use conclave_crypto::versions::{Capability, Feature, WireProtocol};
+use conclave_crypto::framing::Role;
+use conclave_crypto::versions::Capability;
 
 use super::needing::Needing;
 use super::*;
@@ -139,25 +139,24 @@ fn greet(rogue: &Rogue, node: &Node) -> (Connection, SendStream) {
 }
 
 #[test]
-fn a_frame_that_needs_a_capability_goes_only_to_peers_whose_version_has_it() {
-    let (node, released) = victim(|_| {});
-    let newer = Node::start(2);
-    let unreachable = peer(0, SocketAddr::from(([127, 0, 0, 1], 9)));
-    newer.mesh.update_peers([node.peer()].into());
-    node.mesh.update_peers([unreachable, newer.peer()].into());
-    node.up(2);
-    let _connection = greet(&released, &node);
-    assert_eq!(node.mesh.version(ReplicaId(0)), Some(WireProtocol::Peer.first()));
-    assert_eq!(node.mesh.version(ReplicaId(2)), Some(WireProtocol::Peer.newest()));
-    let (feature, frame) = (Some(Feature::BulkTransfer), Bytes::from_static(b"new"));
-    assert!(!node.mesh.send_if(ReplicaId(0), feature, Class::Bulk, frame.clone()));
-    assert!(node.mesh.send_if(ReplicaId(2), feature, Class::Bulk, frame.clone()));
-    assert_eq!(newer.frames(1, Class::Bulk), std::slice::from_ref(&frame));
-    assert_eq!(node.mesh.broadcast_if(feature, Class::Vote, &frame), 1);
-    assert_eq!(node.mesh.broadcast_if(None, Class::Vote, &frame), 2);
-    let send = |needs| node.mesh.send_message::<Needing>(To::Others, Class::Vote, &needs);
-    assert_eq!((send(Some(Capability::ClusterVersion4)), send(None)), (1, 2));
-    stop([node, newer]);
+fn a_message_is_not_sent_to_peers_that_lack_its_capability() {
+    let nodes = [Node::start(0), Node::start(1)];
+    connect(&nodes);
+    let send = |needs| nodes[0].mesh.send_message::<Needing>(To::Others, Class::Vote, &needs);
+    // No version between replicas has a capability of clients.
+    assert_eq!((send(Some(Capability::InForce)), send(None)), (0, 1));
+    stop(nodes);
+}
+
+#[test]
+fn a_peer_before_release_0_8_is_told_how_to_upgrade() {
+    let (node, _) = victim(|_| {});
+    let outdated = Rogue::new(key(1), b"conclave-peer/1");
+    let connection = outdated.connect(node.address(), node.public()).unwrap();
+    let (code, reason) = outdated.closed(&connection);
+    assert_eq!(code, CloseCode::Version);
+    assert!(reason.contains("upgrade all replicas to 0.8 first"), "{reason}");
+    stop([node]);
 }
 
 /// This also tests that quinn frees a buffer when its last byte is acknowledged, and no earlier.
@@ -234,10 +233,10 @@ fn four_replicas_deliver_every_class_to_each_other_in_order() {
 }
 
 #[test]
-fn peers_exchange_their_clocks_if_the_releases_of_both_support_this() {
+fn peers_exchange_their_clocks_if_both_accept_datagrams() {
     let ahead = |config: &mut PeerMeshConfig| config.clock = || Timestamp(4_600_000);
-    let earlier = |config: &mut PeerMeshConfig| config.limits.transport.datagrams = 0;
-    let nodes = [Node::start(0), Node::with(1, ahead), Node::with(2, earlier)];
+    let deaf = |config: &mut PeerMeshConfig| config.limits.transport.datagrams = 0;
+    let nodes = [Node::start(0), Node::with(1, ahead), Node::with(2, deaf)];
     connect(&nodes);
     let ahead_ms = |node: &Node, peer| node.mesh.peer_counters()[&ReplicaId(peer)].clock_ahead_ms;
     for (node, peer, expected) in [(0, 1, 3_600_000_i64), (1, 0, -3_600_000)] {
@@ -639,7 +638,6 @@ fn a_consumer_that_keeps_its_credit_stops_the_sender_and_memory_stays_capped() {
 fn a_member_may_fill_its_wide_window_while_nothing_is_read() {
     let nodes = [0, 1].map(|id| {
         Node::with(id, |config| {
-            config.limits.transport = config.limits.transport.wide();
             (config.limits.body.frame_max, config.limits.body.inbound_bytes_max) =
                 (64 << 10, 64 << 10);
         })
@@ -702,10 +700,10 @@ fn a_peer_is_found_at_its_next_key_and_address_and_loses_its_connection_with_its
 }
 
 #[test]
-fn a_connection_that_lacks_a_required_feature_is_closed_and_refused_with_the_reason() {
+fn a_connection_that_lacks_a_required_capability_is_closed_and_refused_with_the_reason() {
     let (node, rogue) = victim(|_| {});
     let (connection, _votes) = greet(&rogue, &node);
-    node.mesh.require(conclave_crypto::versions::Feature::Governance, "upgrade");
+    node.mesh.require_capability(Capability::InForce, "upgrade");
     let refused = (CloseCode::Version, "upgrade".to_owned());
     assert_eq!(rogue.closed(&connection), refused);
     let again = rogue.connect(node.address(), node.public()).unwrap();

@@ -23,7 +23,6 @@ use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::kv::call::{KeyRange, Range, Revision};
 use conclave_consensus::execution::kv::{Answer, OperationResult, Transaction};
-use conclave_crypto::versions::WireProtocol;
 use std::sync::Arc;
 
 /// Client 0 stays on the first branch, and client 1 roams. Both demand the victim's word. Client 2 goes to the second branch.
@@ -102,7 +101,7 @@ impl Client {
     }
 
     pub(super) fn on_connected(&mut self, replica: u16, now: u64) {
-        self.core.on_connected(ReplicaId(replica), WireProtocol::Client.newest(), now / 1000);
+        self.core.on_connected(ReplicaId(replica), now / 1000);
     }
 
     pub(super) fn on_disconnected(&mut self, replica: u16, now: u64) {

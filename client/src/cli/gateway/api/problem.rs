@@ -109,7 +109,6 @@ impl From<BrowseError> for Problem {
             BrowseError::NoBlock { .. } | BrowseError::NotFound(_) => {
                 Cause::NotFound.because(error)
             }
-            BrowseError::OlderRelease => Cause::Unsupported.because(error),
             _ => Cause::Unavailable.because(error),
         }
     }

@@ -4,7 +4,6 @@ use conclave_client_lib::client::DetailedStatus;
 use conclave_consensus::agreement::candidacy::{is_distant, quorum_ms};
 use conclave_consensus::agreement::engine::ReplicaRole;
 use conclave_consensus::clients::frames::client_wire::Transfer;
-use std::collections::BTreeMap;
 
 use super::{Cluster, Finding, Severity, name, names};
 
@@ -64,10 +63,7 @@ pub(super) fn slow_leader(cluster: &Cluster<'_>) -> Option<Finding> {
 pub(super) fn far_leader(cluster: &Cluster<'_>) -> Option<Finding> {
     leaders(cluster).find_map(|leader| {
         let distance = |row: &DetailedStatus| {
-            let details = row.details.as_ref()?;
-            // Release 0.7 reports only the current round trips.
-            let current = details.round_trip_us.iter().map(|(id, us)| (*id, us / 1000));
-            let times = BTreeMap::from_iter(current.chain(details.shortest_round_trip_ms.clone()));
+            let times = &row.details.as_ref()?.shortest_round_trip_ms;
             let of_voters = times.iter().filter(|(id, _)| cluster.row(**id).is_some());
             let quorum_ms = quorum_ms(of_voters.map(|(_, it)| *it), cluster.sizes.quorum())?;
             let leader_ms = *times.get(&leader.replica.member.id)?;
@@ -208,7 +204,7 @@ mod tests {
             r#"{"shortest_round_trip_ms":{"0":40,"1":10,"3":10},"round_trip_us":{"0":900000}}"#,
         );
         assert_eq!(found(&rows).0, Vec::<&str>::new());
-        rows[3].details = details(r#"{"round_trip_us":{"0":200000,"1":10000,"2":12000}}"#);
+        rows[3].details = details(r#"{"shortest_round_trip_ms":{"0":200,"1":10,"2":12}}"#);
         let (conditions, text) = found(&rows);
         assert_eq!(conditions, ["far-leader"]);
         assert!(

@@ -408,26 +408,15 @@ fn is_stranded(cluster: &Cluster<'_>, row: &DetailedStatus, height: Sequence) ->
 /// Reports replicas that answer this client but have no connection with others that do.
 fn partly_connected(cluster: &Cluster<'_>) -> Vec<Finding> {
     let running: BTreeSet<_> = cluster.answers().map(|(row, _)| row.replica.member.id).collect();
-    let others = running.len().saturating_sub(1);
     // For each replica, those with which it has no connection. Each pair is listed on both sides.
     let mut cut: BTreeMap<ReplicaId, BTreeSet<ReplicaId>> = BTreeMap::new();
     let mut problems = Vec::new();
-    for (row, status) in cluster.answers() {
+    for (row, _) in cluster.answers() {
         let id = row.replica.member.id;
-        match row.details.as_ref().and_then(|details| details.disconnected.as_ref()) {
-            Some(disconnected) => {
-                for peer in disconnected.intersection(&running).filter(|peer| **peer != id) {
-                    cut.entry(id).or_default().insert(*peer);
-                    cut.entry(*peer).or_default().insert(id);
-                }
-            }
-            // Earlier releases report only how many peers they are connected to.
-            None if (status.peers_up as usize) < others => problems.push(format!(
-                "{} is connected to {} of {others} other running replicas.",
-                name(row),
-                status.peers_up
-            )),
-            None => {}
+        let disconnected = row.details.iter().flat_map(|it| it.disconnected.iter().flatten());
+        for peer in disconnected.filter(|peer| **peer != id && running.contains(peer)) {
+            cut.entry(id).or_default().insert(*peer);
+            cut.entry(*peer).or_default().insert(id);
         }
     }
     // A replica that is cut off explains all missing connections that it is part of, so the one that misses most is
@@ -505,7 +494,6 @@ fn unsettled(cluster: &Cluster<'_>) -> Option<Finding> {
         (format!("wanted to leave {} {}", cluster.protocol.view_or_term(), last.view), cause)
     };
     let (count, reason) = (wishes.len(), words(&last.reason));
-    // Earlier releases do not count.
     let counts = cluster.rows.iter().filter_map(|row| row.details.as_ref()?.recent_view_changes);
     let changes = cluster.reached_by_enough(counts.collect());
     let (severity, advice) = if changes >= REPEATED {
@@ -673,15 +661,6 @@ pub(crate) mod tests {
             assert!(conditions.iter().all(|it| *it == "replica-behind"), "{text}");
             assert!(!text.contains("acme (0)"), "{text}");
         }
-    }
-
-    #[test]
-    fn a_replica_that_is_connected_to_only_some_peers_is_named() {
-        let mut rows = healthy(1000);
-        said(&mut rows[1]).peers_up = 2;
-        let (conditions, text) = found(&rows);
-        assert_eq!(conditions, ["partly-connected"]);
-        assert!(text.starts_with("acme (1) is connected to 2 of 3"), "{text}");
     }
 
     #[test]

@@ -39,7 +39,7 @@ use crate::common::membership::{Member, Membership};
 use crate::common::message::{EpochEnd, LedgerTip};
 use crate::common::types::{ClientId, ReplicaId, Sequence, SessionId, Term, Timestamp};
 use crate::common::version::Consent;
-use conclave_crypto::versions::{Capability, Feature};
+use conclave_crypto::versions::Capability;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
@@ -218,10 +218,6 @@ impl Engine for Family {
 
     fn capability(message: &Message) -> Option<Capability> {
         Raft::capability(message.core()?)
-    }
-
-    fn feature(message: &Message) -> Option<Feature> {
-        message.core()?.feature()
     }
 
     fn slot_step(message: &Message) -> Option<SlotStep> {

@@ -15,7 +15,6 @@ use crate::common::in_flight::{InFlight, Payload};
 use crate::common::size::Size;
 use crate::common::types::ReplicaId;
 use crate::common::wire::{self, FRAME_BYTES_MAX};
-use conclave_crypto::versions::{Feature, Version};
 use std::error::Error;
 use std::sync::Arc;
 
@@ -24,12 +23,11 @@ pub(super) struct Replica {
     connection: Option<Connection>,
     /// Whether an attempt to connect has ended.
     pub(super) was_tried: bool,
-    /// Whether its first announcement may still come: it has not failed to connect, and is not of an earlier release.
+    /// Whether its first announcement may still come: it has not failed to connect.
     pub(super) will_announce: bool,
 }
 
 struct Connection {
-    version: Version,
     in_flight: InFlight,
     /// Copies of requests that wait for another frame to share a packet with.
     copies: Vec<Outgoing>,
@@ -42,9 +40,8 @@ impl Replica {
         Self { connection: None, was_tried: false, will_announce }
     }
 
-    /// The version of its connection.
-    pub(super) fn version(&self) -> Option<Version> {
-        self.connection.as_ref().map(|connection| connection.version)
+    pub(super) fn is_connected(&self) -> bool {
+        self.connection.is_some()
     }
 
     /// Its latest announcement of the seals on its present connection.
@@ -57,14 +54,9 @@ impl Replica {
         self.connection.as_mut().map(|connection| &mut connection.seals)
     }
 
-    /// Whether it is connected, with this feature.
-    pub(super) fn has(&self, feature: Feature) -> bool {
-        self.version().is_some_and(|version| version.has(feature))
-    }
-
-    /// Whether it can be asked for something that needs this feature.
-    pub(super) fn reach(&self, feature: Feature) -> Reach {
-        if self.has(feature) {
+    /// Whether it can be asked for a read.
+    pub(super) fn reach(&self) -> Reach {
+        if self.is_connected() {
             Reach::Ready
         } else if self.was_tried {
             Reach::Unavailable
@@ -75,29 +67,23 @@ impl Replica {
 }
 
 impl<C: Callers> ClientCore<C> {
-    /// The version of the connection to this replica, if there is one.
-    #[must_use]
-    pub fn version(&self, id: ReplicaId) -> Option<Version> {
-        self.replicas.get(&id)?.version()
-    }
-
     /// The replicas that are connected.
     pub fn connected(&self) -> impl Iterator<Item = ReplicaId> + '_ {
-        self.replicas.iter().filter(|(_, it)| it.connection.is_some()).map(|(id, _)| *id)
+        self.replicas.iter().filter(|(_, it)| it.is_connected()).map(|(id, _)| *id)
     }
 
     /// Handles a new connection to a member.
-    pub fn on_connected(&mut self, id: ReplicaId, version: Version, now_ms: u64) {
+    pub fn on_connected(&mut self, id: ReplicaId, now_ms: u64) {
         let Some(replica) = self.replicas.get_mut(&id) else { return };
         let connection =
-            Connection { version, in_flight: InFlight::default(), copies: Vec::new(), seals: None };
-        let will_announce = version.has(Feature::Epochs) && !self.observes;
+            Connection { in_flight: InFlight::default(), copies: Vec::new(), seals: None };
+        let will_announce = !self.observes;
         *replica = Replica { connection: Some(connection), was_tried: true, will_announce };
         self.continuity.on_connected(id);
         if will_announce {
             self.send_bytes(id, epoch_wire::FOLLOW.to_vec());
         }
-        if !self.config.receipts && version.has(Feature::UnsignedAnswers) {
+        if !self.config.receipts {
             self.send(Destination::One(id), &ClientFrame::SkipSignatures, now_ms);
         }
         self.with_session(now_ms, |session| session.on_connected(id));
@@ -149,9 +135,6 @@ impl<C: Callers> ClientCore<C> {
         now_ms: u64,
     ) -> Result<(), Box<dyn Error>> {
         if StatusDetails::is_in(bytes) {
-            if !self.replicas.get(&from).is_some_and(|it| it.has(Feature::StatusDetails)) {
-                return Err("details that this connection does not have".into());
-            }
             self.effects.push_back(Effect::Details(from, Box::new(StatusDetails::decode(bytes)?)));
         } else if browse_wire::is_in(bytes) {
             let frame = Frame::<Reply>::decode(bytes, FRAME_BYTES_MAX)?;
@@ -189,17 +172,17 @@ impl<C: Callers> ClientCore<C> {
 
     /// Sends a frame of the session's protocol to those of its destinations that are connected.
     pub(super) fn send(&mut self, to: Destination, frame: &ClientFrame, now_ms: u64) {
-        let (is_bundled, payload) = match frame {
+        let payload = match frame {
             ClientFrame::Submit { request, resent } => {
                 // A small request is seldom still in flight when it is first resent, so its original is not tracked.
                 let is_tracked = *resent || Size::of(request) == Size::Large;
-                (request.is_bundled(), is_tracked.then(|| Payload::Request(request.digest())))
+                is_tracked.then(|| Payload::Request(request.digest()))
             }
             ClientFrame::Attach { .. }
             | ClientFrame::Detach { .. }
             | ClientFrame::SkipSignatures
             | ClientFrame::Status { .. }
-            | ClientFrame::EpochEnds { .. } => (false, None),
+            | ClientFrame::EpochEnds { .. } => None,
         };
         let bytes = Arc::new(wire::encode(frame));
         for (id, replica) in &mut self.replicas {
@@ -208,8 +191,6 @@ impl<C: Callers> ClientCore<C> {
                 Destination::All => (true, true),
                 Destination::Copied(first) => (true, *id == first),
             };
-            // A replica of an earlier release that the switch left behind would take a bundled request for an attack.
-            let is_wanted = is_wanted && (!is_bundled || replica.has(Feature::Bundles));
             let Some(connection) = replica.connection.as_mut().filter(|_| is_wanted) else {
                 continue;
             };

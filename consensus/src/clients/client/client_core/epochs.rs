@@ -10,7 +10,6 @@ use crate::common::epoch_chain::{EpochChain, MemberKeys};
 use crate::common::membership::Member;
 use crate::common::message::EpochEnd;
 use crate::common::types::ReplicaId;
-use conclave_crypto::versions::Feature;
 use std::sync::Arc;
 
 /// The wait before a replica is asked again for the ends of epochs that lead to the members which it has announced.
@@ -50,18 +49,13 @@ impl<C: Callers> ClientCore<C> {
     /// Whether the replicas that can be reached know of nothing newer.
     #[must_use]
     pub fn is_current(&self) -> bool {
-        !self.is_behind() && (self.epochs.settings().is_some() || !self.awaits_announcement())
+        !self.is_behind() && self.has_version()
     }
 
     /// Whether the cluster's version is announced, or no announcement can be expected.
     #[must_use]
     pub fn has_version(&self) -> bool {
-        // Replicas of earlier releases announce nothing, and cannot take part in a later version.
-        let is_earlier = |it: &&Replica| it.version().is_some() && !it.has(Feature::Coordination);
-        self.epochs.settings().is_some()
-            || !self.awaits_announcement()
-            || self.replicas.values().filter(is_earlier).count()
-                >= self.members.sizes().f_plus_one()
+        self.epochs.settings().is_some() || !self.awaits_announcement()
     }
 
     /// Handles ends of epochs from this replica, or from another key at its address.
@@ -117,13 +111,12 @@ impl<C: Callers> ClientCore<C> {
             self.effects.push_back(Effect::Learned);
         }
         self.update_readers(now_ms);
-        let serving = self.replicas.iter().filter(|(_, it)| it.has(Feature::Coordination));
         self.watches.set_own_voters(self.members.own().clone());
         self.watches.set_replicas(Replicas {
             members: Some(self.epochs.chain().members().digest()),
             count: self.replicas.len(),
             needed: self.members.sizes().f_plus_one(),
-            connected: serving.map(|(id, _)| *id).collect(),
+            connected: self.connected().collect(),
         });
     }
 
@@ -153,9 +146,9 @@ impl<C: Callers> ClientCore<C> {
         self.page_reader.set_members(self.epochs.chain().members());
         self.page_reader.set_timeout(timeout_ms);
         for (id, replica) in &self.replicas {
-            self.direct_reader.set_connection(*id, replica.version());
-            self.quorum_reader.set_reach(*id, replica.reach(Feature::QuorumReads));
-            self.page_reader.set_reach(*id, replica.reach(Feature::Coordination), now_ms);
+            self.direct_reader.set_connection(*id, replica.is_connected());
+            self.quorum_reader.set_reach(*id, replica.reach());
+            self.page_reader.set_reach(*id, replica.reach(), now_ms);
         }
     }
 }

@@ -6,7 +6,6 @@ use crate::clients::client::direct_reader::{self, DirectEvent};
 use crate::clients::client::page_reader::{self, Freshness, PageEvent};
 use crate::clients::client::quorum_reader::{self, Agreed, ReadEvent};
 use crate::clients::client::watch::{self, Watches};
-use crate::clients::frames::browse_wire::{Frame, Query};
 use crate::clients::frames::page_wire::{PageQuery, Tip};
 use crate::clients::frames::read_wire::{self, Answer, Consistency};
 use crate::common::types::ReplicaId;
@@ -162,22 +161,16 @@ impl<C: Callers> ClientCore<C> {
     pub(super) fn serve_continuity(&mut self, now_ms: u64) {
         while let Some(action) = self.continuity.poll() {
             match action {
-                Action::Ask(id, frame) => self.ask_if_able(id, &frame),
+                Action::Ask(id, frame) => self.send_bytes(id, frame.encode()),
                 Action::AskAll(frame) => {
                     for id in Vec::from_iter(self.connected()) {
-                        self.ask_if_able(id, &frame);
+                        self.send_bytes(id, frame.encode());
                     }
                 }
                 Action::Read => self.read_height(now_ms),
             }
         }
         self.is_continuous();
-    }
-
-    fn ask_if_able(&mut self, id: ReplicaId, frame: &Frame<Query>) {
-        if self.replicas.get(&id).is_some_and(|replica| replica.has(frame.body.feature())) {
-            self.send_bytes(id, frame.encode());
-        }
     }
 
     fn checked<T>(&mut self, result: T) -> Result<Option<T>, Failure> {

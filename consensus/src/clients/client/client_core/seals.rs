@@ -3,9 +3,7 @@
 use super::{Callers, ClientCore, Effect};
 use crate::clients::client::announced_seals::AnnouncedSeals;
 use crate::clients::frames::seal_wire::SealAnnouncement;
-use crate::common::types::{ReplicaId, Sequence};
-use crate::execution::governance::seals::Seals;
-use conclave_crypto::versions::Capability;
+use crate::common::types::ReplicaId;
 
 impl<C: Callers> ClientCore<C> {
     /// The announcements that count now. An observer's announcements never count, so the client of an observer always reads the list.
@@ -20,19 +18,14 @@ impl<C: Callers> ClientCore<C> {
             own,
         };
         for (id, replica) in self.replicas.iter().filter(|_| !self.observes) {
-            match (replica.version(), replica.seals()) {
-                // A replica of an earlier release cannot take part in a cluster that has seals.
-                (Some(version), _) if !version.supports(Capability::Seals) => {
-                    announced.lists.push((*id, Sequence(0), Seals::default().digest()));
-                    announced.in_force.push((*id, None));
-                }
+            match replica.seals() {
                 // A quorum of other voters need not share a replica with the one that has announced a change.
-                (_, Some(it)) if it.members == self.members.digest() => {
+                Some(it) if it.members == self.members.digest() => {
                     announced.lists.push((*id, it.changed, it.seals));
                     announced.in_force.push((*id, it.in_force.clone()));
                 }
-                (Some(_), _) => announced.awaited.push(*id),
-                (None, _) => announced.awaited.extend((!replica.was_tried).then_some(*id)),
+                _ if replica.is_connected() || !replica.was_tried => announced.awaited.push(*id),
+                _ => {}
             }
         }
         announced

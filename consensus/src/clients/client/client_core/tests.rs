@@ -17,7 +17,6 @@ use crate::common::types::SessionId;
 use crate::common::wire::{self, FRAME_BYTES_MAX};
 use crate::execution::kv::Transaction;
 use conclave_crypto::digest::Digest;
-use conclave_crypto::versions::WireProtocol;
 use conclave_crypto::{ExternalSigner, SecretKey, Signature, SigningError};
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -64,9 +63,7 @@ impl Scene {
         let (sent, failed, core) = (Vec::new(), Vec::new(), ClientCore::new(config));
         let mut scene =
             Self { cluster, core, now_ms: 0, sent, unacknowledged: None, failed, status_token: 0 };
-        (0..4).for_each(|id| {
-            scene.core.on_connected(ReplicaId(id), WireProtocol::Client.newest(), 0)
-        });
+        (0..4).for_each(|id| scene.core.on_connected(ReplicaId(id), 0));
         scene.core.open_session(None, None, [1; 16], 0);
         scene.go_on();
         let opening = scene.take_sent().remove(0);

@@ -11,7 +11,7 @@
 //! Where replicas may lie, a linearizable read is the job of a [`quorum_reader`](super::quorum_reader).
 //!
 //! A read changes nothing, so if no reply comes, the reader simply asks again. It hands a read back to be ordered if
-//! it cannot connect to the leader, or if too few replicas are of a release that serves reads.
+//! it cannot connect to the leader.
 
 #[cfg(test)]
 mod tests;
@@ -24,7 +24,6 @@ use crate::clients::frames::read_wire::{Answer, Consistency, Question};
 use crate::common::epoch_chain::MemberKeys;
 use crate::common::outcome::{Found, State};
 use crate::common::types::ReplicaId;
-use conclave_crypto::versions::{Feature, Version};
 use conclave_crypto::{mistake, reached};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -58,7 +57,7 @@ pub enum DirectEvent<T> {
 /// Memory: for each read, its transaction and at most one result of each voter. The caller limits the reads.
 pub struct DirectReader<T> {
     voters: ReadVoters,
-    /// The voters that are connected, whether they serve reads or not.
+    /// The voters that are connected.
     connections: BTreeMap<ReplicaId, Connection>,
     /// The reads that have not ended, by their tokens.
     reads: BTreeMap<u64, Read<T>>,
@@ -77,7 +76,6 @@ pub struct DirectReader<T> {
 }
 
 struct Connection {
-    version: Version,
     /// When a long transfer last made progress.
     transfer_ms: Option<u64>,
 }
@@ -152,18 +150,17 @@ impl<T> DirectReader<T> {
         }
     }
 
-    /// Notes the version of the connection to a voter; `None` if there is no connection.
-    pub fn set_connection(&mut self, voter: ReplicaId, version: Option<Version>) {
-        let serves_reads = version.is_some_and(|version| version.has(Feature::Reads));
-        let reach = if serves_reads { Reach::Ready } else { Reach::Unavailable };
-        if self.connections.get(&voter).map(|connection| connection.version) == version
+    /// Notes whether a voter is connected.
+    pub fn set_connection(&mut self, voter: ReplicaId, is_connected: bool) {
+        let reach = if is_connected { Reach::Ready } else { Reach::Unavailable };
+        if self.connections.contains_key(&voter) == is_connected
             || self.voters.set_reach(voter, reach).is_none()
         {
             return;
         }
         let needed = self.needed();
-        if let Some(version) = version {
-            self.connections.insert(voter, Connection { version, transfer_ms: None });
+        if is_connected {
+            self.connections.insert(voter, Connection { transfer_ms: None });
             self.gather(|read| read.asked.len() < needed);
         } else {
             self.connections.remove(&voter);
@@ -268,12 +265,8 @@ impl<T> DirectReader<T> {
             let Some(read) = self.reads.get(&token) else { continue };
             if read.deadline_ms <= now_ms {
                 self.end(token, DirectEvent::TimedOut);
-            } else if self.too_few_serve_reads() {
-                self.end(token, DirectEvent::Order);
             } else if let Some(later_ms) = self.transferred_by_ms(read).filter(|at| *at > now_ms) {
                 self.set_due(token, later_ms);
-            } else if self.liars_can_block_reads() {
-                self.end(token, DirectEvent::Order);
             } else {
                 self.gathered.insert(token);
             }
@@ -310,12 +303,7 @@ impl<T> DirectReader<T> {
         let asked = self.whom_to_ask(token, leader);
         let Some(read) = self.reads.get_mut(&token) else { return };
         for voter in &asked {
-            // A replica that does not know leases is asked for a linearizable read, which promises more.
-            let has_leases =
-                self.connections.get(voter).is_some_and(|it| it.version.has(Feature::Leases));
-            let lacks_lease = read.consistency == Consistency::Lease && !has_leases;
-            let consistency =
-                if lacks_lease { Consistency::Linearizable } else { read.consistency };
+            let consistency = read.consistency;
             let question = Question { token, consistency, operations: read.operations.clone() };
             self.events.push_back(DirectEvent::Ask(*voter, question));
         }
@@ -405,18 +393,6 @@ impl<T> DirectReader<T> {
             transfers.get(self.needed() - 1)?.saturating_add(self.interval.after_ms(read.resends));
         let latest_ms = read.since_ms.saturating_add(self.interval.during_transfers_ms());
         Some(if self.reads.len() == 1 { replied_ms } else { replied_ms.min(latest_ms) })
-    }
-
-    /// Whether enough voters are connected to prove a result, but too few of them serve reads.
-    fn too_few_serve_reads(&self) -> bool {
-        let needed = self.needed();
-        self.connections.len() >= needed && self.voters.ready().count() < needed
-    }
-
-    /// Whether enough voters are connected to order a read, and f liars can keep those that serve reads from agreeing.
-    fn liars_can_block_reads(&self) -> bool {
-        self.connections.len() >= self.voters.members().sizes().quorum()
-            && self.voters.ready().count() < 2 * self.needed() - 1
     }
 
     fn set_due(&mut self, token: u64, due_ms: u64) {

@@ -1,15 +1,12 @@
 //! A reader against scripted replicas.
 
 use super::*;
-use crate::common::membership::Member;
 use crate::common::quorum::Faults;
 use crate::common::types::{Sequence, Timestamp};
 use crate::execution::executor::fixture;
-use conclave_crypto::versions::WireProtocol;
 
 const TIMEOUT_MS: u64 = 1000;
 const DEADLINE_MS: u64 = 3_600_000;
-const NEWEST: Version = WireProtocol::Client.newest();
 
 /// The token of a client's first read.
 const FIRST: u64 = TOKENS.start;
@@ -38,7 +35,7 @@ impl Client {
     /// A client of four voters.
     fn new(faults: Faults, connected: &[u16]) -> Self {
         let mut reader = DirectReader::new(voters(0..4, faults), TIMEOUT_MS);
-        connected.iter().for_each(|id| reader.set_connection(ReplicaId(*id), Some(NEWEST)));
+        connected.iter().for_each(|id| reader.set_connection(ReplicaId(*id), true));
         Self { reader, now_ms: 0, ended: Vec::new() }
     }
 
@@ -86,24 +83,8 @@ fn a_read_follows_a_referral_and_later_ones_go_to_that_leader_until_it_disconnec
     client.reply(2, FIRST, Found::State(state(7)));
     assert_eq!(client.ended, [DirectEvent::Done((), state(7))]);
     assert_eq!(client.read(Consistency::Lease), [2]);
-    client.reader.set_connection(ReplicaId(2), None);
+    client.reader.set_connection(ReplicaId(2), false);
     assert_eq!(client.flush(), [0]);
-}
-
-#[test]
-fn a_replica_without_leases_is_asked_for_a_linearizable_read() {
-    let is_earlier = |it: &Version| it.has(Feature::Reads) && !it.has(Feature::Leases);
-    let earlier = WireProtocol::Client.versions().find(is_earlier).unwrap();
-    for (version, expected) in [(NEWEST, Consistency::Lease), (earlier, Consistency::Linearizable)]
-    {
-        let Client { mut reader, .. } = Client::new(Faults::Crash, &[]);
-        reader.set_connection(ReplicaId(0), Some(version));
-        reader.read((), vec![1], Consistency::Lease, DEADLINE_MS);
-        reader.flush(None, 0);
-        assert!(
-            matches!(reader.poll(), Some(DirectEvent::Ask(_, it)) if it.consistency == expected)
-        );
-    }
 }
 
 #[test]
@@ -165,7 +146,7 @@ fn a_read_is_ordered_if_the_client_cannot_connect_to_the_leader() {
 fn a_read_waits_for_a_connection_and_ends_at_its_deadline() {
     let mut client = Client::new(Faults::Crash, &[]);
     assert!(client.read(Consistency::Stale).is_empty());
-    client.reader.set_connection(ReplicaId(3), Some(NEWEST));
+    client.reader.set_connection(ReplicaId(3), true);
     assert_eq!(client.flush(), [3]);
     while client.ended.is_empty() {
         client.wait(false);
@@ -201,43 +182,7 @@ fn a_former_voter_has_no_say() {
     let mut client = Client::new(Faults::Crash, &[0]);
     client.read(Consistency::Linearizable);
     client.reader.set_members(&voters(1..4, Faults::Crash));
-    (0..2).for_each(|id| client.reader.set_connection(ReplicaId(id), Some(NEWEST)));
+    (0..2).for_each(|id| client.reader.set_connection(ReplicaId(id), true));
     assert_eq!(client.reply(0, FIRST, Found::State(state(7))), [1]);
     assert!(client.ended.is_empty());
-}
-
-#[test]
-fn a_stale_read_is_ordered_if_too_few_replicas_serve_reads() {
-    let mut client = Client::new(Faults::Byzantine, &[0]);
-    client.reader.set_connection(ReplicaId(1), Some(WireProtocol::Client.first()));
-    assert_eq!(client.read(Consistency::Stale), [0]);
-    client.wait(false);
-    assert_eq!(client.ended, [DirectEvent::Order(())]);
-}
-
-#[test]
-fn a_stale_read_is_ordered_if_one_of_the_two_replicas_that_serve_reads_lies() {
-    let mut client = Client::new(Faults::Byzantine, &[0, 1]);
-    client.reader.set_connection(ReplicaId(2), Some(WireProtocol::Client.first()));
-    assert_eq!(client.read(Consistency::Stale), [0, 1]);
-    client.reply(0, FIRST, Found::State(state(7)));
-    client.reply(1, FIRST, Found::State(state(8)));
-    client.wait(false);
-    assert_eq!(client.ended, [DirectEvent::Order(())]);
-}
-
-#[test]
-fn a_stale_read_is_sent_again_if_too_few_voters_are_connected_to_order_it() {
-    let member = |id: u8| Member {
-        id: ReplicaId(id.into()),
-        key: conclave_crypto::SecretKey::from_seed([id; 32]).public(),
-        ..fixture::genesis().membership.members[0].clone()
-    };
-    let seven = MemberKeys::new((0..7).map(member).collect(), Faults::Byzantine).unwrap();
-    let mut client = Client::new(Faults::Byzantine, &[]);
-    client.reader.set_members(&Arc::new(seven));
-    (0..3).for_each(|id| client.reader.set_connection(ReplicaId(id), Some(NEWEST)));
-    client.reader.set_connection(ReplicaId(3), Some(WireProtocol::Client.first()));
-    assert_eq!(client.read(Consistency::Stale), [0, 1, 2]);
-    assert_eq!(client.wait(false), [0, 1, 2]);
 }

@@ -1,9 +1,6 @@
 //! The frames of feeds. A feed is the stream of changes that one replica pushes to one client, for all of that
 //! client's watchers.
 //!
-//! They go only where a connection has the feature
-//! [`Coordination`](conclave_crypto::versions::Feature::Coordination).
-//!
 //! | frame      | bytes                                       |
 //! |------------|---------------------------------------------|
 //! | to replica | `W`, and a [`Request`] in canonical encoding |

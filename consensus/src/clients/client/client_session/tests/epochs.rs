@@ -100,7 +100,7 @@ fn limits_are_accepted_from_f_plus_one_of_the_present_members() {
 }
 
 #[test]
-fn clients_get_the_end_of_an_epoch_without_a_change_that_released_ones_cannot_decode() {
+fn clients_get_the_end_of_an_epoch_without_its_batch() {
     let mut cluster = Cluster::new();
     let mut session = cluster.open();
     let mut end = grow_to_seven(&mut cluster);
