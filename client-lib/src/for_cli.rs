@@ -4,7 +4,6 @@
 //! are not part of the library's interface, and any release may change them.
 
 pub use crate::applications::input_of;
-pub use crate::browse::receipts::BEFORE_VERSION_3;
 pub use crate::client_rights::is_confined;
 pub use crate::idempotent::{check_idempotency_key, retry_unavailable};
 pub use crate::lease::clock::{since_boot, sleep_while};

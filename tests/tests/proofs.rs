@@ -51,8 +51,7 @@ fn a_proof_shows_the_last_write_and_a_receipt_names_a_later_clients_organization
     shop("put shop/k old --receipt FILE").succeeds();
     assert_eq!(facts(&cluster)["organization"], "globex");
     cluster.wait_settled(1);
-    shop("put shop/k new --receipt FILE --receipt-version 2").succeeds();
-    assert_eq!(receipt(&cluster)["format"], "conclave receipt, version 1");
+    shop("put shop/k new").succeeds();
 
     assert_eq!(shop("get shop/k --proof FILE").succeeds().stdout, "shop/k\nnew\n");
     assert_eq!(facts(&cluster)["value"], "new");
@@ -90,8 +89,6 @@ fn a_receipt_shows_the_whole_read_and_survives_javascript() {
         let client = |line: &str| run(&cluster, home, line).succeeds();
         // The second command inherits the session of the first, and salts its numbers.
         (0..2).for_each(|_| drop(client("put shop/debt 100")));
-        client("receipt get shop/debt --out FILE --receipt-version 3");
-        assert!(!survives());
         client("receipt get shop/debt --out FILE");
         assert_eq!(receipt(&cluster)["format"], "conclave receipt, version 4");
         assert_eq!(receipt(&cluster).get("checkpoint").is_some(), home == "shop");
@@ -121,16 +118,16 @@ fn a_receipt_that_would_lack_the_organization_is_written_only_on_request() {
         let [_, height] = [put(), put()].map(|it| it.to_string());
         cluster.nodes[2..].iter().for_each(Node::pause);
         let get = ["receipt", "get", "shop/a", "--height", &height, "--out=-", "--timeout=10s"];
-        let (whole, older) = (
+        let (whole, accepted) = (
             cluster.conclave(0, &get),
-            cluster.conclave(0, &[&get[..], &["--receipt-version=2"]].concat()),
+            cluster.conclave(0, &[&get[..], &["--accept-incomplete"]].concat()),
         );
         cluster.nodes[2..].iter().for_each(Node::resume);
         if whole.stdout.contains("checkpoint") {
             return Err("it has one".to_owned());
         }
-        assert_eq!(whole.exits(2).says(&["--receipt-version 2"]).stdout, "");
-        older.succeeds();
+        assert_eq!(whole.exits(2).says(&["--accept-incomplete"]).stdout, "");
+        accepted.succeeds().says(&["proves no application's version"]);
         Ok(())
     });
 }
@@ -176,7 +173,8 @@ fn a_write_gets_a_receipt_after_three_rotations_and_a_small_one_once_it_is_ancho
     let cluster = Cluster::start_with(&Setup { version, in_memory: true, ..Setup::default() });
     add_shop(&cluster);
     let shop = |line: &str| run(&cluster, "shop", line);
-    shop("put shop/k old --receipt FILE").succeeds().says(&["does not name the organization"]);
+    shop("put shop/k old --receipt FILE").succeeds();
+    assert_eq!(facts(&cluster)["organization"], "globex");
     let load = Workload::start(cluster.client_home(1), "load", 1);
     load.wait_for_more(300);
     drop(load.finish());
@@ -191,7 +189,6 @@ fn a_write_gets_a_receipt_after_three_rotations_and_a_small_one_once_it_is_ancho
     };
     assert!(headers() > 300);
     assert_eq!(shop("history shop/k -w json").succeeds().json()["mark"], "proven");
-    shop("receipt get shop/k --out FILE --receipt-version 2").exits(1).says(&["version 3"]);
 
     let anchor = || cluster.owner(0, &["anchor", "-w", "json"]);
     anchor().exits(4).says(&["consent 3"]);

@@ -1,37 +1,17 @@
 //! Assembles the receipt of any request, and adds a checkpoint where that proves more.
 
+use super::{BrowseError, Browser, Mark};
+use crate::client::Client;
+use crate::error::ClientError;
 use conclave_consensus::clients::client::browser_core::NoReply;
 use conclave_consensus::clients::client::header_chain::HeaderChain;
 use conclave_consensus::clients::client::header_claims::MarkedHeader;
 use conclave_consensus::clients::frames::browse_wire::{Entry, Unavailable};
 use conclave_consensus::clients::receipt::{AnyReceipt, CertifiedReceipt, HEADERS_MAX, Receipt};
-use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::anchors;
 use conclave_consensus::execution::sessions::RequestPosition;
 use conclave_consensus::execution::state_proof::{ProvenState, RowName};
 
-use super::{BrowseError, Browser, Mark};
-use crate::client::Client;
-use crate::error::ClientError;
-
-/// Why a receipt has an earlier version by default.
-pub const BEFORE_VERSION_3: &str = "the cluster has not switched to version 3";
-
-/// The newest version that a receipt may have. Releases before 0.5 refuse version 3, and releases before 0.6 refuse version 4.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum ReceiptVersion {
-    /// Follows the cluster version: up to 3 from cluster version 3 on, and up to 4 from cluster version 4 on. An older cluster
-    /// gets version 2 at most, or version 3 if only a checkpoint can prove the block.
-    #[default]
-    OfCluster,
-    /// Version 2.
-    Second,
-    /// Version 3.
-    Third,
-    /// Version 4, which writes large request numbers as strings, so that JavaScript does not round them.
-    Fourth,
-}
 
 /// A receipt that a [`Browser`] has assembled and verified.
 #[derive(Debug)]
@@ -39,33 +19,8 @@ pub enum ReceiptVersion {
 pub struct FetchedReceipt {
     /// The receipt.
     pub receipt: AnyReceipt,
-    /// Why the receipt does not prove the client's organization or the application's version. `None` if nothing is missing, or if
-    /// the caller asked for receipt version 2.
+    /// Why the receipt does not prove the client's organization or the application's version. `None` if nothing is missing.
     pub incomplete: Option<String>,
-}
-
-impl ReceiptVersion {
-    /// Whether a receipt that has attestations gets a checkpoint too.
-    #[doc(hidden)]
-    pub fn certifies(self, client: &Client) -> bool {
-        match self {
-            Self::OfCluster => client.cluster_version() >= ClusterVersion::THIRD,
-            Self::Second => false,
-            Self::Third | Self::Fourth => true,
-        }
-    }
-
-    /// The text of a receipt that this client has fetched.
-    #[must_use]
-    pub fn text(self, receipt: &AnyReceipt, client: &Client) -> String {
-        let has_switched =
-            self == Self::OfCluster && client.cluster_version() > ClusterVersion::THIRD;
-        if self == Self::Fourth || has_switched {
-            receipt.to_portable_json()
-        } else {
-            receipt.to_json()
-        }
-    }
 }
 
 impl Browser {
@@ -78,13 +33,9 @@ impl Browser {
     pub async fn fetch_receipt(
         &mut self,
         position: RequestPosition,
-        version: ReceiptVersion,
     ) -> Result<FetchedReceipt, BrowseError> {
         let whole = |receipt| FetchedReceipt { receipt, incomplete: None };
-        if version == ReceiptVersion::Second {
-            return self.receipt(position).await.map(AnyReceipt::Attested).map(whole);
-        }
-        let receipt = self.request_at(position, !version.certifies(&self.client)).await?;
+        let receipt = self.request_at(position, false).await?;
         if receipt.attestations.is_empty() {
             return self.certify(receipt).await.map(whole);
         }
@@ -92,17 +43,14 @@ impl Browser {
         let is_listed = clients.iter().any(|it| it.key == receipt.request.key().client);
         let adds = |name: &RowName| !is_listed || matches!(name, RowName::Deployed(_));
         let lacks_rows = receipt.row_names().iter().any(adds);
-        let mut why = BEFORE_VERSION_3.to_owned();
-        if version.certifies(&self.client)
-            && (lacks_rows || position.height <= self.core.last_change())
-        {
+        let mut incomplete = None;
+        if lacks_rows || position.height <= self.core.last_change() {
             match self.certify(receipt.clone()).await {
                 Ok(certified) => return Ok(whole(certified)),
-                Err(error) => why = error.to_string(),
+                Err(error) => incomplete = lacks_rows.then(|| error.to_string()),
             }
         }
-        let receipt = AnyReceipt::Attested(receipt);
-        Ok(FetchedReceipt { receipt, incomplete: lacks_rows.then_some(why) })
+        Ok(FetchedReceipt { receipt: AnyReceipt::Attested(receipt), incomplete })
     }
 
     /// As [`Self::fetch_receipt`], for a request that was just answered, and without waiting for the checkpoint after its block.
@@ -120,9 +68,7 @@ impl Browser {
             return self.certify(receipt).await;
         }
         let (client, genesis) = (receipt.request.key().client, self.client.genesis().clone());
-        if ReceiptVersion::OfCluster.certifies(&self.client)
-            && genesis.clients.iter().all(|it| it.key != client)
-        {
+        if genesis.clients.iter().all(|it| it.key != client) {
             let (names, least) = ([RowName::Client(client)], self.core.last_change().next());
             let has_row = |state: &ProvenState| state.existing_row(&names[0]).is_some();
             if let Some(state) = self.state(&names, least, has_row).await.ok().filter(has_row) {
@@ -134,24 +80,6 @@ impl Browser {
             }
         }
         Ok(AnyReceipt::Attested(receipt))
-    }
-
-    /// As [`Self::fetch_receipt`], in version 1 or 2.
-    ///
-    /// # Errors
-    /// When the cluster has no receipts, or fewer than f+1 members of the block's epoch attest the block.
-    pub async fn receipt(&mut self, position: RequestPosition) -> Result<Receipt, BrowseError> {
-        let (receipt, height) = (self.request_at(position, true).await?, position.height);
-        if !receipt.attestations.is_empty() {
-            return Ok(receipt);
-        }
-        if self.core.failures.values().any(NoReply::may_pass) {
-            return Err(self.unavailable(&format!("enough attestations of block {height}")));
-        }
-        Err(BrowseError::NotFound(format!(
-            "too few of the replicas that decided block {height} still have it and their keys, so only a receipt of \
-             version 3 can prove it"
-        )))
     }
 
     /// Fetches this client's own row from a state that the present members have certified. This may run while a request is

@@ -92,11 +92,7 @@ mod tests {
             .unwrap_err()
             .to_string();
         let (own, global) = help.split_once("Global options:").unwrap();
-        assert!(
-            own.contains("--receipt-version")
-                && !own.contains("--home")
-                && global.contains("--home")
-        );
+        assert!(own.contains("--receipt") && !own.contains("--home") && global.contains("--home"));
     }
 
     #[test]

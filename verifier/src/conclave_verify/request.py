@@ -113,7 +113,7 @@ def _encode_body(body: Node, is_quoted: bool) -> tuple[bytes, bytes | None]:
     require(
         is_quoted or own != acknowledged or own < _EXACT_MAX,
         "its large numbers were rounded, as JavaScript and jq before 1.7 do; use the original file,"
-        " or `conclave receipt get --receipt-version 4`",
+        " or `conclave receipt get`",
     )
     require(
         session > 0 and 0 < own - acknowledged <= _UNACKNOWLEDGED_MAX, "its request is malformed"

@@ -1,9 +1,9 @@
 //! `--receipt FILE`: where the proof of a transaction goes.
 
 use clap::Args;
-use conclave_client_lib::browse::{Browser, ReceiptVersion};
+use conclave_client_lib::browse::Browser;
 use conclave_client_lib::client::{Client, Committed};
-use conclave_client_lib::for_cli::{BEFORE_VERSION_3, retry_unavailable};
+use conclave_client_lib::for_cli::retry_unavailable;
 use conclave_config::ExitCode;
 use conclave_config::program::streams::Destination;
 use conclave_consensus::clients::receipt::{AnyReceipt, CertifiedReceipt, Receipt};
@@ -33,31 +33,6 @@ pub(crate) struct ReceiptTo {
     /// goes to standard output, in place of the result, which it contains
     #[arg(long, value_name = "FILE")]
     receipt: Option<PathBuf>,
-    #[command(flatten)]
-    version: VersionOption,
-}
-
-/// The option `--receipt-version`.
-#[derive(Debug, Args)]
-pub(crate) struct VersionOption {
-    /// The newest format that the receipt may have: 2 for verifiers before release 0.5, 3 for those before 0.6, or 4
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(2..=4))]
-    receipt_version: Option<u32>,
-}
-
-impl VersionOption {
-    pub(crate) fn get(&self) -> ReceiptVersion {
-        self.receipt_version.map(receipt_version).unwrap_or_default()
-    }
-}
-
-/// The version of this number, which is from 2 to 4.
-pub(crate) fn receipt_version(number: u32) -> ReceiptVersion {
-    match number {
-        2 => ReceiptVersion::Second,
-        3 => ReceiptVersion::Third,
-        _ => ReceiptVersion::Fourth,
-    }
 }
 
 impl ReceiptTo {
@@ -76,7 +51,7 @@ impl ReceiptTo {
     pub(crate) async fn open(&self, genesis: &Genesis) -> Result<ReceiptFile, Failure> {
         let Some(path) = self.receipt.clone() else { return Ok(ReceiptFile::default()) };
         require_proofs(genesis, "receipts")?;
-        Ok(ReceiptFile { version: self.version.get(), ..ReceiptFile::open(path).await? })
+        ReceiptFile::open(path).await
     }
 }
 
@@ -84,7 +59,6 @@ impl ReceiptTo {
 #[derive(Default)]
 pub(crate) struct ReceiptFile {
     destination: Option<Destination<Opened>>,
-    version: ReceiptVersion,
     /// The state with the client's row or the reason why there is none, if the receipt needs that row.
     row: Option<(Client, Result<ProvenState, String>)>,
 }
@@ -100,7 +74,7 @@ impl ReceiptFile {
     pub(crate) async fn open(path: PathBuf) -> Result<Self, Failure> {
         let destination =
             run_blocking(move || Destination::open(&path, |it| Opened::new(it.into()))).await?;
-        Ok(Self { destination: Some(destination), ..Self::default() })
+        Ok(Self { destination: Some(destination), row: None })
     }
 
     /// Awaits a request as [`Self::beside`] does, and closes the client as [`closing`] does.
@@ -119,15 +93,11 @@ impl ReceiptFile {
         request: impl Future<Output = T>,
     ) -> T {
         let is_listed = client.genesis().clients.iter().any(|it| it.key == client.key());
-        if self.destination.is_none() || is_listed || self.version == ReceiptVersion::Second {
+        if self.destination.is_none() || is_listed {
             return request.await;
         }
-        let version = self.version;
         let fetch = async {
             client.catch_up().await;
-            if !version.certifies(client) {
-                return Err(BEFORE_VERSION_3.to_owned());
-            }
             Browser::own_row(client).await.map_err(|error| error.to_string())
         };
         tokio::pin!(fetch, request);
@@ -149,10 +119,9 @@ impl ReceiptFile {
             return Ok(None);
         }
         self.row = None;
-        let fetch =
-            || async { Browser::open(client).await?.fetch_receipt(position, self.version).await };
+        let fetch = || async { Browser::open(client).await?.fetch_receipt(position).await };
         let fetched = retry_unavailable(client, fetch).await?;
-        Ok(Some(self.version.text(&fetched.receipt, client).into_bytes()))
+        Ok(Some(fetched.receipt.to_portable_json().into_bytes()))
     }
 
     /// Whether standard output belongs to the receipt.

@@ -58,7 +58,7 @@ pub(crate) struct Get {
     rev: Option<u64>,
     /// Reads the keys as they were at the end of this day (2026-12-31), at this time (2026-12-31T17:00), after block:N, or now
     #[arg(long, value_name = "WHEN", value_parser = When::parse)]
-    #[arg(conflicts_with_all = ["rev", "order", "sort_by", "consistency", "proof", "receipt", "receipt_version"])]
+    #[arg(conflicts_with_all = ["rev", "order", "sort_by", "consistency", "proof", "receipt"])]
     at: Option<When>,
     #[command(flatten)]
     past: PastOptions,
@@ -98,7 +98,7 @@ pub(crate) struct Get {
     observer: Option<u16>,
     /// Writes a proof of the key's value, or of its absence, for anyone who has the genesis; - is standard output
     #[arg(long, value_name = "FILE")]
-    #[arg(conflicts_with_all = ["end", "prefix", "from_key", "rev", "receipt", "receipt_version"])]
+    #[arg(conflicts_with_all = ["end", "prefix", "from_key", "rev", "receipt"])]
     proof: Option<PathBuf>,
     /// Adds the plaintext of a sealed value or input to that proof; it reveals no other value
     #[arg(long, requires = "proof")]

@@ -1,10 +1,9 @@
 //! Makes a receipt from an archive, while no replica needs to run.
 
-use conclave_client_lib::browse::{Change, ReceiptVersion};
+use conclave_client_lib::browse::Change;
 use conclave_config::ExitCode;
-use conclave_consensus::clients::receipt::{AnyReceipt, Facts};
+use conclave_consensus::clients::receipt::Facts;
 use conclave_consensus::common::types::Sequence;
-use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::kv::changes_of;
 use conclave_consensus::execution::sessions::RequestPosition;
 
@@ -23,13 +22,7 @@ impl ArchiveSource {
         &self,
         (key, height): (&[u8], Sequence),
         is_meant: impl Fn(u32, Option<u64>) -> bool,
-        version: ReceiptVersion,
     ) -> Result<Option<Archived>, Failure> {
-        if version == ReceiptVersion::Second {
-            return Err(Failure::invalid(
-                "an archive has no attestations, so its receipts have version 3 or 4",
-            ));
-        }
         let mut archive = self.open()?;
         let segment = archive.segment_with(height).map_err(|error| self.failed(&error))?;
         let requests = segment
@@ -63,10 +56,7 @@ impl ArchiveSource {
             .into_iter()
             .flatten()
             .find(|it| is_meant(it.position.index, it.change.version()));
-        let is_portable = version == ReceiptVersion::Fourth
-            || (version == ReceiptVersion::OfCluster && archive.version() > ClusterVersion::THIRD);
-        let text =
-            if is_portable { AnyReceipt::to_portable_json } else { AnyReceipt::to_json }(&receipt);
+        let text = receipt.to_portable_json();
         Ok(change.map(|change| Archived { change, text }))
     }
 }

@@ -2,7 +2,6 @@
 
 use clap::Args;
 use conclave_client_lib::browse::{BrowseError, Browser, Change, HistoryOptions};
-use conclave_client_lib::for_cli::BEFORE_VERSION_3;
 use conclave_client_lib::text::insert_bytes;
 use conclave_config::ExitCode;
 use conclave_consensus::clients::receipt::Facts;
@@ -18,7 +17,6 @@ use super::browsing::{author_text, gap_text, no_key, quoted, suspects_json, warn
 use super::history::{change_json, last_delete};
 use crate::cli::common::archive_option::{ArchiveOption, ArchiveSource};
 use crate::cli::common::disclosing::Labels;
-use crate::cli::common::receipt_file::VersionOption;
 use crate::cli::common::typed::Typed;
 use crate::cli::common::write_out;
 use crate::cli::common::{Common, closing, require_proofs, run_blocking};
@@ -43,14 +41,15 @@ pub(crate) struct GetReceipt {
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
     /// Adds the plaintext of this sealed value, or of a sealed input in it; it reveals no other value
-    #[arg(long, conflicts_with = "receipt_version")]
+    #[arg(long)]
     disclose: bool,
+    /// Writes the receipt even if no checkpoint proves the organization or the application's version
+    #[arg(long)]
+    accept_incomplete: bool,
     #[command(flatten)]
     archive: ArchiveOption,
     #[command(flatten)]
     labels: Labels,
-    #[command(flatten)]
-    format: VersionOption,
     #[command(flatten)]
     typed: Typed,
 }
@@ -70,9 +69,9 @@ impl GetReceipt {
                 Some(height) => self.in_block(&mut browser, &key, Sequence(height)).await?,
                 None => self.in_history(&mut browser, &key).await?,
             };
-            let receipt = browser.fetch_receipt(change.position, self.format.get()).await?;
+            let receipt = browser.fetch_receipt(change.position).await?;
             let text = match &change.change {
-                _ if !self.disclose => self.format.get().text(&receipt.receipt, &client),
+                _ if !self.disclose => receipt.receipt.to_portable_json(),
                 KeyChange::Put { value, .. } => {
                     self.labels.disclose(&client, receipt.receipt.clone(), (&key, value)).await?
                 }
@@ -91,13 +90,12 @@ impl GetReceipt {
                 "the receipt proves no application's version, and an organization only if the genesis lists the \
                  client: {why}"
             );
-            // Such a cluster has no receipt that proves more.
-            if why != BEFORE_VERSION_3 {
-                let option =
-                    if self.disclose { "" } else { ", or accept that with --receipt-version 2" };
+            if !self.accept_incomplete {
                 return Err(Failure::new(
                     ExitCode::Unreachable,
-                    format!("nothing was written, because {lack}\n  try again{option}"),
+                    format!(
+                        "nothing was written, because {lack}\n  try again, or accept that with --accept-incomplete"
+                    ),
                 ));
             }
             warn(&lack);
@@ -171,8 +169,8 @@ impl GetReceipt {
         height: Sequence,
     ) -> Result<Archived, Failure> {
         require_proofs(&source.genesis, "receipts")?;
-        let (wanted, is_meant, format) = (key.to_vec(), self.is_meant(), self.format.get());
-        let found = run_blocking(move || source.receipt((&wanted, height), is_meant, format));
+        let (wanted, is_meant) = (key.to_vec(), self.is_meant());
+        let found = run_blocking(move || source.receipt((&wanted, height), is_meant));
         Ok(found.await?.ok_or_else(|| self.not_in_block(key, height))?)
     }
 

@@ -4,7 +4,7 @@ use axum::body::{Body, to_bytes};
 use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
-use conclave_client_lib::browse::{Browser, ReceiptVersion};
+use conclave_client_lib::browse::Browser;
 use conclave_config::text::decode;
 use conclave_consensus::clients::receipt::Demand;
 use conclave_consensus::clients::receipt::{Facts, RECEIPT_BYTES_MAX, Receipt, RequestFacts};
@@ -35,14 +35,14 @@ pub(super) fn routes() -> Router<Site> {
 
 async fn fetch(State(site): State<Site>, Json(position): Json<RequestPosition>) -> Reply {
     let mut browser = Browser::open(&site.client).await?;
-    let receipt = browser.fetch_receipt(position, ReceiptVersion::OfCluster).await?.receipt;
-    Ok(Json(json!({"text": ReceiptVersion::OfCluster.text(&receipt, &site.client)})))
+    let receipt = browser.fetch_receipt(position).await?.receipt;
+    Ok(Json(json!({"text": receipt.to_portable_json()})))
 }
 
 async fn disclose(State(site): State<Site>, Json(asked): Json<Version>) -> Reply {
     let mut browser = Browser::open(&site.client).await?;
     let (key, stored) = asked.stored(&mut browser).await?;
-    let receipt = browser.fetch_receipt(asked.position(), ReceiptVersion::OfCluster).await?.receipt;
+    let receipt = browser.fetch_receipt(asked.position()).await?.receipt;
     Ok(Json(json!({"text": site.client.disclose(receipt, &key, &stored).await?.to_json()})))
 }
 

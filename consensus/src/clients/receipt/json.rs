@@ -193,7 +193,7 @@ impl Text {
             BodyText::Submit { number, acknowledged, .. }
                 if number.value == acknowledged.value && number.is_rounded() =>
             {
-                let why = "its large numbers were rounded, as JavaScript and jq before 1.7 do; use the original file, or `conclave receipt get --receipt-version 4`";
+                let why = "its large numbers were rounded, as JavaScript and jq before 1.7 do; use the original file, or `conclave receipt get`";
                 return Err(ReceiptError::Text(why.to_owned()));
             }
             BodyText::Submit { session, number, acknowledged, operations } => {

@@ -5,7 +5,6 @@ use axum::http::request::Parts;
 use bytes::Bytes;
 use conclave_application::host::is_valid_name;
 use conclave_client_lib::applications::{ApplicationError, Replied, reason};
-use conclave_client_lib::browse::ReceiptVersion;
 use conclave_client_lib::client::Client;
 use conclave_client_lib::for_cli::{check_idempotency_key, input_of};
 use conclave_client_lib::text::shown;
@@ -252,7 +251,7 @@ impl Api {
             let fetched = if *receipt == Wanted::Quick {
                 Box::pin(self.quick_receipt(position)).await
             } else {
-                Box::pin(self.receipt(position, ReceiptVersion::OfCluster)).await
+                Box::pin(self.receipt(position)).await
             };
             match fetched {
                 Ok(receipt) => body.receipt = RawValue::from_string(receipt).ok(),

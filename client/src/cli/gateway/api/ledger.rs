@@ -1,7 +1,7 @@
 //! The routes of histories, blocks, receipts and proofs. Their JSON is that of the commands.
 
 use bytes::Bytes;
-use conclave_client_lib::browse::{Browser, HistoryCursor, HistoryOptions, ReceiptVersion};
+use conclave_client_lib::browse::{Browser, HistoryCursor, HistoryOptions};
 use conclave_config::text::decode;
 use conclave_consensus::clients::receipt::AnyReceipt;
 use conclave_consensus::clients::receipt::Demand;
@@ -73,14 +73,10 @@ impl Api {
     pub(super) async fn quick_receipt(&self, position: RequestPosition) -> Result<String, Problem> {
         let _turn = self.proving.acquire().await;
         let receipt = Browser::open(&self.client).await?.quick_receipt(position).await?;
-        Ok(ReceiptVersion::OfCluster.text(&receipt, &self.client))
+        Ok(receipt.to_portable_json())
     }
 
-    pub(super) async fn receipt(
-        &self,
-        position: RequestPosition,
-        version: ReceiptVersion,
-    ) -> Result<String, Problem> {
+    pub(super) async fn receipt(&self, position: RequestPosition) -> Result<String, Problem> {
         self.require_proofs("receipts")?;
         let _turn = self.proving.acquire().await;
         let mut browser = Browser::open(&self.client).await?;
@@ -90,7 +86,7 @@ impl Api {
             return Err(Cause::NotFound
                 .because(format!("block {height} has no request {index}; it has {count} in all")));
         }
-        Ok(version.text(&browser.fetch_receipt(position, version).await?.receipt, &self.client))
+        Ok(browser.fetch_receipt(position).await?.receipt.to_portable_json())
     }
 
     pub(super) async fn proof(&self, key: Vec<u8>) -> Result<String, Problem> {

@@ -27,7 +27,6 @@ use std::sync::Arc;
 use tokio::sync::Semaphore;
 
 use super::backend::Backend;
-use crate::cli::common::receipt_file::receipt_version;
 use parameters::{Parameters, number};
 use problem::{Cause, Problem};
 
@@ -187,11 +186,9 @@ impl Api {
             ["receipts", height, index] => {
                 let height = Sequence(number("height", height, 1..=u64::MAX)?);
                 let index = number("index", index, 0..=u32::MAX)?;
-                let version =
-                    query.number("version", 2..=4)?.map(receipt_version).unwrap_or_default();
-                reading("receipt", move |_| {
-                    self.receipt(RequestPosition { height, index }, version)
-                })
+                // Every receipt has at most this version, and JavaScript can parse it.
+                query.number("version", 4..=4)?;
+                reading("receipt", move |_| self.receipt(RequestPosition { height, index }))
             }
             ["proof"] => {
                 let key = query.key()?;

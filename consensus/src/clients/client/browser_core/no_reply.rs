@@ -12,9 +12,6 @@ pub enum NoReply {
     /// The query timed out.
     #[error("did not reply in time")]
     Silent,
-    /// It does not know the query.
-    #[error("runs an older release")]
-    OlderRelease,
     /// It has said why.
     #[error(transparent)]
     Unavailable(Unavailable),
@@ -41,7 +38,7 @@ impl NoReply {
     pub fn may_pass(&self) -> bool {
         !matches!(
             self,
-            Self::OlderRelease | Self::Unavailable(Unavailable::Pruned(_) | Unavailable::Refused)
+            Self::Unavailable(Unavailable::Pruned(_) | Unavailable::Refused)
         )
     }
 }
