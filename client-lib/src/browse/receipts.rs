@@ -12,7 +12,6 @@ use conclave_consensus::execution::anchors;
 use conclave_consensus::execution::sessions::RequestPosition;
 use conclave_consensus::execution::state_proof::{ProvenState, RowName};
 
-
 /// A receipt that a [`Browser`] has assembled and verified.
 #[derive(Debug)]
 #[non_exhaustive]

@@ -36,9 +36,6 @@ impl NoReply {
     /// Whether it may help to ask this replica again a little later.
     #[must_use]
     pub fn may_pass(&self) -> bool {
-        !matches!(
-            self,
-            Self::Unavailable(Unavailable::Pruned(_) | Unavailable::Refused)
-        )
+        !matches!(self, Self::Unavailable(Unavailable::Pruned(_) | Unavailable::Refused))
     }
 }
