@@ -7,7 +7,8 @@ use super::invalid;
 use super::passphrase::Passphrase;
 use crate::error::ConfigError;
 use conclave_crypto::{KeyFile, PublicKey, SecretKey};
-use ssh_key::private::Ed25519Keypair;
+use ssh_key::private::{Ed25519Keypair, Ed25519PrivateKey};
+use ssh_key::public::Ed25519PublicKey;
 use ssh_key::{Cipher, Kdf, LineEnding, PrivateKey};
 use std::path::Path;
 use zeroize::Zeroizing;
@@ -31,21 +32,26 @@ pub(super) struct Private {
     kdf: Kdf,
     /// The key with its comment and padding, encrypted unless the cipher is none.
     section: Zeroizing<Vec<u8>>,
-    tag: Option<[u8; 16]>,
+    tag: Option<ssh_key::cipher::Tag>,
 }
 
 /// The fields of SSH's encoding that are left to read.
-struct Fields<'a>(&'a [u8]);
+pub(super) struct Fields<'a>(pub(super) &'a [u8]);
 
 impl<'a> Fields<'a> {
     fn number(&mut self) -> Option<u32> {
         self.0.split_off(..4)?.try_into().ok().map(u32::from_be_bytes)
     }
 
-    fn bytes(&mut self) -> Option<&'a [u8]> {
+    pub(super) fn bytes(&mut self) -> Option<&'a [u8]> {
         let length = self.number()? as usize;
         self.0.split_off(..length)
     }
+}
+
+/// A field of SSH's encoding.
+pub(super) fn with_length(bytes: &[u8]) -> Vec<u8> {
+    [&(bytes.len() as u32).to_be_bytes(), bytes].concat()
 }
 
 impl Private {
@@ -129,7 +135,9 @@ pub(super) fn decrypt(
 /// The text of a file with this key, which must not be external.
 pub(super) fn encrypt(key: &SecretKey, passphrase: &Passphrase) -> Zeroizing<String> {
     let der = key.to_pkcs8_der();
-    let pair = Ed25519Keypair::from_seed(der.last_chunk().expect("PKCS#8 ends with the seed"));
+    let private =
+        Ed25519PrivateKey::from_bytes(der.last_chunk().expect("PKCS#8 ends with the seed"));
+    let pair = Ed25519Keypair { public: Ed25519PublicKey(*key.public().as_bytes()), private };
     let kdf = Kdf::Bcrypt { salt: rand::random::<[u8; 16]>().to_vec(), rounds: ROUNDS };
     PrivateKey::from(pair)
         .encrypt_with(Cipher::Aes256Ctr, kdf, rand::random(), passphrase.as_bytes())
@@ -140,10 +148,6 @@ pub(super) fn encrypt(key: &SecretKey, passphrase: &Passphrase) -> Zeroizing<Str
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn with_length(bytes: &[u8]) -> Vec<u8> {
-        [&(bytes.len() as u32).to_be_bytes(), bytes].concat()
-    }
 
     /// A file as another program may write it, with a comment that is not UTF-8.
     fn file(cipher: Cipher, padding: u8, width: usize) -> String {
