@@ -74,20 +74,24 @@ impl<R: Read> Utf8Text<R> {
 
 impl<R: Read> Read for Utf8Text<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let read = self.text.read(buffer)?;
         if !self.is_decoded {
-            return Ok(read);
+            return self.text.read(buffer);
         }
-        for byte in &buffer[..read] {
-            self.last = [self.last[1], self.last[2], *byte];
-            self.line += u64::from(*byte == b'\n');
-            if self.last == REPLACEMENT {
-                let reason = "this is damaged, has another encoding or holds the replacement character U+FFFD; save it as UTF-8";
-                let error = NotText { line: self.line, reason };
-                return Err(io::Error::new(io::ErrorKind::InvalidData, error));
+        if self.last != REPLACEMENT {
+            let read = self.text.read(buffer)?;
+            let damage = buffer[..read].iter().position(|byte| {
+                self.last = [self.last[1], self.last[2], *byte];
+                self.line += u64::from(*byte == b'\n');
+                self.last == REPLACEMENT
+            });
+            let Some(end) = damage else { return Ok(read) };
+            // An import from a pipe promises that it has every record before the damage.
+            if end >= REPLACEMENT.len() {
+                return Ok(end + 1 - REPLACEMENT.len());
             }
         }
-        Ok(read)
+        let reason = "this is damaged, has another encoding or holds the replacement character U+FFFD; save it as UTF-8";
+        Err(io::Error::new(io::ErrorKind::InvalidData, NotText { line: self.line, reason }))
     }
 }
 
@@ -155,6 +159,9 @@ mod tests {
             let bytes = [&utf16("\u{feff}a\nb\nc", u16::to_le_bytes)[..], damage].concat();
             assert_eq!(streamed(&bytes, None), Err(3));
             assert_eq!(decode(&bytes).unwrap_err().line, 3);
+            let mut before = Vec::new();
+            Utf8Text::new(&bytes[..], None).unwrap().read_to_end(&mut before).unwrap_err();
+            assert_eq!(before, b"a\nb\nc");
         }
         assert_eq!(streamed(b"a\n\x82", Some(SHIFT_JIS)), Err(2));
         assert_eq!(decode(b"a\nM\xfcller").unwrap_err().line, 2);
