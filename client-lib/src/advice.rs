@@ -25,7 +25,7 @@ impl Client {
         }
         let listed = self.inquire(&Operation::ListDeployRuns(application.to_owned())).await?;
         let Reply::DeployRuns(runs) = listed.reply else {
-            return Err(ClientError::unreadable("a result that does not match the request").into());
+            return Err(ClientError::wrong_result().into());
         };
         Ok(runs)
     }

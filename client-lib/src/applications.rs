@@ -133,7 +133,7 @@ impl Client {
     pub async fn applications(&self) -> Result<Deployments, GovernError> {
         let Reply::Applications(listed) = self.inquire(&Operation::ListApplications).await?.reply
         else {
-            return Err(ClientError::unreadable("a result that does not match the request").into());
+            return Err(ClientError::wrong_result().into());
         };
         Ok(listed)
     }
@@ -297,9 +297,7 @@ impl ApplicationError {
         match kv::Answer::decode(result) {
             Ok(kv::Answer::Refused(Refusal::Malformed(_))) => Self::NotSwitched,
             Ok(kv::Answer::Refused(refusal)) => ClientError::Refused(refusal).into(),
-            Ok(kv::Answer::Done { .. }) | Err(_) => {
-                ClientError::unreadable("a result that does not match the request").into()
-            }
+            Ok(kv::Answer::Done { .. }) | Err(_) => ClientError::wrong_result().into(),
         }
     }
 

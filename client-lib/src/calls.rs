@@ -124,15 +124,6 @@ impl Client {
         self.call_once(operations, call, called).await
     }
 
-    /// Discards the revisions below this one: they can no longer be read or watched. Blocks are not affected.
-    ///
-    /// # Errors
-    /// As [`Self::call`]. The cluster refuses a revision that is compacted already or lies in the future, and a client
-    /// that has a prefix.
-    pub async fn compact(&self, revision: Revision) -> Result<Called, CallFailure> {
-        self.call(&Call::Compact(revision)).await
-    }
-
     /// Fails unless the cluster has switched to version 2.
     pub(crate) async fn require_switch(&self) -> Result<(), CallFailure> {
         let called = Instant::now();

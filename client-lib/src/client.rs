@@ -38,7 +38,7 @@ use crate::seal_state::SealState;
 use crate::shared_home::SharedHome;
 use crate::text::DURATION_MAX;
 
-pub use crate::status::{DetailedStatus, ReplicaStatus};
+pub use crate::status::ReplicaStatus;
 
 /// Commands queued for the task that serves this client; more callers wait in line.
 const COMMANDS_MAX: usize = 1024;
@@ -430,8 +430,7 @@ impl Client {
     /// The maximum size of an encoded transaction, in bytes.
     #[doc(hidden)]
     pub fn transaction_bytes_max(&self) -> usize {
-        let limit = self.about.known.borrow().limits.request_bytes_max as usize;
-        limit.saturating_sub(SignedRequest::OVERHEAD_BYTES)
+        transaction_bytes_max(&self.about.known.borrow().limits)
     }
 
     #[doc(hidden)]
@@ -810,27 +809,15 @@ impl Client {
     /// # Errors
     /// [`ClientError::Stopped`] only: a replica that does not answer is a row of the result.
     pub async fn status(&self, patience: Duration) -> Result<Vec<ReplicaStatus>, ClientError> {
-        let rows = self.detailed_status(patience).await?;
-        Ok(rows.into_iter().map(|row| row.replica).collect())
-    }
-
-    /// As [`Self::status`], with the details that replicas of later releases report.
-    ///
-    /// # Errors
-    /// As [`Self::status`].
-    pub async fn detailed_status(
-        &self,
-        patience: Duration,
-    ) -> Result<Vec<DetailedStatus>, ClientError> {
         self.clone().with_timeout(patience).status_from_afar(patience).await
     }
 
-    /// As [`Self::detailed_status`], but distant replicas get a few round trips more, within the client's timeout.
+    /// As [`Self::status`], but distant replicas get a few round trips more, within the client's timeout.
     #[doc(hidden)]
     pub async fn status_from_afar(
         &self,
         patience: Duration,
-    ) -> Result<Vec<DetailedStatus>, ClientError> {
+    ) -> Result<Vec<ReplicaStatus>, ClientError> {
         let (reply, answer) = oneshot::channel();
         let near = Instant::now() + patience.min(DURATION_MAX);
         let deadline = near..=near + self.timeout.saturating_sub(patience);
@@ -847,7 +834,7 @@ impl Client {
         &self,
         learner: Member,
         patience: Duration,
-    ) -> Result<Vec<DetailedStatus>, ClientError> {
+    ) -> Result<Vec<ReplicaStatus>, ClientError> {
         self.of_observer(learner)?.into_status(patience).await
     }
 
@@ -855,8 +842,8 @@ impl Client {
     pub(crate) async fn into_status(
         self,
         patience: Duration,
-    ) -> Result<Vec<DetailedStatus>, ClientError> {
-        let rows = self.detailed_status(patience).await;
+    ) -> Result<Vec<ReplicaStatus>, ClientError> {
+        let rows = self.status(patience).await;
         self.close().await;
         rows
     }
@@ -902,11 +889,10 @@ impl Client {
     }
 }
 
-/// The maximum size of an encoded transaction of this client, in bytes. The limit in the genesis applies to the whole request.
+/// The maximum size of an encoded transaction, in bytes. The cluster's limit applies to the whole request.
 #[doc(hidden)]
-pub fn transaction_bytes_max(home: &ClientHome) -> usize {
-    let limit = home.genesis.limits.request_bytes_max as usize;
-    limit.saturating_sub(SignedRequest::OVERHEAD_BYTES)
+pub fn transaction_bytes_max(limits: &Limits) -> usize {
+    (limits.request_bytes_max as usize).saturating_sub(SignedRequest::OVERHEAD_BYTES)
 }
 
 #[doc(hidden)]

@@ -87,5 +87,5 @@ impl Client {
 }
 
 fn unexpected() -> GovernError {
-    ClientError::unreadable("a result that does not match the request").into()
+    ClientError::wrong_result().into()
 }

@@ -128,9 +128,7 @@ impl Client {
             return Err(error);
         }
         let rows = self.status_from_afar(COUNT_TIMEOUT).await?;
-        Ok(Inquired::NoQuorum {
-            reached: rows.iter().filter(|it| it.replica.status.is_ok()).count(),
-        })
+        Ok(Inquired::NoQuorum { reached: rows.iter().filter(|it| it.status.is_ok()).count() })
     }
 
     /// Whether the cluster is known to have version 4. A new client waits a moment to hear of it.

@@ -195,6 +195,11 @@ impl ClientError {
         ))
     }
 
+    /// The result belongs to another kind of request.
+    pub(crate) fn wrong_result() -> Self {
+        Self::unreadable("a result that does not match the request")
+    }
+
     /// Nothing was sent, because that could have published a secret.
     pub(crate) fn withheld(reason: impl std::fmt::Display) -> Self {
         Self::Withheld(reason.to_string())

@@ -147,11 +147,7 @@ impl Client {
     /// Whether the cluster has recovered an earlier one's keys, and this application has a row from before its first deployment.
     async fn has_recovered_rows(&self, application: &str) -> Result<bool, CallFailure> {
         let failure = |error| {
-            if let GovernError::Client(error) = error {
-                error
-            } else {
-                ClientError::unreadable("a result that does not match the request")
-            }
+            if let GovernError::Client(error) = error { error } else { ClientError::wrong_result() }
         };
         if !self.overview().await.map_err(failure)?.configuration.has(ClusterVersion::FIFTH)
             || self.advice(&Inquiry::Recovery).await == Advice::Recovery(false)

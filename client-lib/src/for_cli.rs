@@ -12,8 +12,8 @@ pub use crate::own_replicas::{
 };
 pub use crate::proven_height::proven_height;
 pub use crate::screening::check_unopened;
+pub use crate::status::version_3_height;
 pub use crate::stored_members::StoredMembers;
-pub use crate::version::version_3_height;
 pub use conclave_consensus::clients::client::client_core::Signing;
 
 /// A random value for the benchmark. The generator is generic, and would take a third of the benchmark's time if it were

@@ -236,7 +236,7 @@ impl Client {
     /// As [`Self::govern`].
     pub async fn overview(&self) -> Result<Overview, GovernError> {
         let Reply::Overview(overview) = self.inquire(&Operation::Show).await?.reply else {
-            return Err(ClientError::unreadable("a result that does not match the request").into());
+            return Err(ClientError::wrong_result().into());
         };
         Ok(*overview)
     }
@@ -253,7 +253,7 @@ impl Client {
         let client = self.of_observer(newcomer).map_err(|error| error.to_string())?;
         let rows = client.into_status(patience).await;
         let row = rows.ok().and_then(|rows| rows.into_iter().next()).ok_or("no reply in time")?;
-        match (row.replica.status, row.details.and_then(|it| it.home)) {
+        match (row.status, row.details.and_then(|it| it.home)) {
             (Ok(_), Some(home)) => Ok(Introduction::new(home.owner, None)),
             (Ok(_), None) => Err("it does not tell".to_owned()),
             (Err(_), _) if row.unknown_key => Err("it does not tell".to_owned()),

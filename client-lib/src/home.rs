@@ -35,9 +35,6 @@ use std::time::{Duration, SystemTime};
 
 use crate::error::ClientError;
 
-/// Processes that may use one home at once before cluster version 3; a client may have as many sessions open.
-pub const SLOTS_MAX: usize = 32;
-
 /// The end of the name of the file whose lock is the [`Turn`].
 const TURN_SUFFIX: &str = ".opening";
 
@@ -107,26 +104,13 @@ pub struct SessionFile {
     client: ClientId,
 }
 
-/// The former name of [`SessionFile`].
-#[deprecated(note = "use `SessionFile`")]
-pub type Slot = SessionFile;
-
 impl SessionFile {
     /// Takes the first free slot. `base` is the file of slot 0; the others are called `base.1` and so on.
+    /// The cluster keeps `slots` sessions of a client open; with more slots, the processes would close each other's sessions.
     ///
     /// # Errors
     /// When the files cannot be written, or all slots are taken.
-    pub fn take(
-        base: &Path,
-        cluster: Digest,
-        client: ClientId,
-    ) -> Result<(Self, Earlier), ClientError> {
-        Self::take_among(SLOTS_MAX, base, cluster, client)
-    }
-
-    /// As [`Self::take`], for a cluster that keeps this many sessions of a client open. With more slots than that, the
-    /// processes would close each other's sessions.
-    pub(crate) fn take_among(
+    pub(crate) fn take(
         slots: usize,
         base: &Path,
         cluster: Digest,
@@ -248,6 +232,8 @@ mod tests {
     use super::*;
     use conclave_crypto::keys::SecretKey;
 
+    const SLOTS_MAX: usize = 32;
+
     struct Home {
         directory: tempfile::TempDir,
         client: ClientId,
@@ -264,7 +250,7 @@ mod tests {
         }
 
         fn take(&self) -> Result<(SessionFile, Earlier), ClientError> {
-            SessionFile::take(&self.base(), Digest::ZERO, self.client)
+            SessionFile::take(SLOTS_MAX, &self.base(), Digest::ZERO, self.client)
         }
     }
 
@@ -335,12 +321,13 @@ mod tests {
         slot.record(SessionId(5)).unwrap();
         drop(slot);
         let other = Digest::from_bytes([9; 32]);
-        let (slot, earlier) = SessionFile::take(&home.base(), other, home.client).unwrap();
+        let (slot, earlier) =
+            SessionFile::take(SLOTS_MAX, &home.base(), other, home.client).unwrap();
         assert_eq!(earlier, Earlier::default());
         drop(slot);
         let stranger = SecretKey::from_seed([2; 32]).public();
         assert_eq!(
-            SessionFile::take(&home.base(), Digest::ZERO, stranger).unwrap().1,
+            SessionFile::take(SLOTS_MAX, &home.base(), Digest::ZERO, stranger).unwrap().1,
             Earlier::default()
         );
         std::fs::write(home.base(), b"{\"cluster\":").unwrap();
@@ -352,11 +339,11 @@ mod tests {
         // Nobody can make a file there, not even root.
         let base = Path::new("/sys/session.json");
         let client = SecretKey::from_seed([1; 32]).public();
-        let (mut slot, earlier) = SessionFile::take(base, Digest::ZERO, client).unwrap();
+        let (mut slot, earlier) = SessionFile::take(SLOTS_MAX, base, Digest::ZERO, client).unwrap();
         assert_eq!(earlier, Earlier::default());
         slot.record(SessionId(1)).unwrap();
         assert!(
-            SessionFile::take(base, Digest::ZERO, client).is_ok(),
+            SessionFile::take(SLOTS_MAX, base, Digest::ZERO, client).is_ok(),
             "no slot is taken in a home that cannot be written"
         );
     }
@@ -365,7 +352,7 @@ mod tests {
     fn a_home_that_is_not_there_is_an_error_that_names_the_file() {
         let base = Path::new("/nonexistent/home/session.json");
         let client = SecretKey::from_seed([1; 32]).public();
-        let error = SessionFile::take(base, Digest::ZERO, client).unwrap_err();
+        let error = SessionFile::take(SLOTS_MAX, base, Digest::ZERO, client).unwrap_err();
         assert!(error.to_string().contains("/nonexistent/home/session.json"), "{error}");
     }
 }

@@ -232,12 +232,11 @@ mod socket;
 mod status;
 mod stored_members;
 pub mod text;
-mod version;
 pub mod watch;
 
 pub use applications::{ApplicationError, Replied};
 pub use calls::{CallFailure, Called};
-pub use client::{Client, Committed, DetailedStatus, ReplicaStatus, Swapped};
+pub use client::{Client, Committed, ReplicaStatus, Swapped};
 pub use conclave_config::home::client_config::ClientHome;
 pub use conclave_consensus::clients::client::watch::{Update, WatchId, WatchOptions};
 pub use conclave_consensus::clients::lock::{Fence, FencingToken, TokenError, VerifiedToken};

@@ -25,9 +25,7 @@ impl Client {
             let Reply::Names(names) =
                 self.inquire(&Operation::ListNames(page.to_vec())).await?.reply
             else {
-                return Err(
-                    ClientError::unreadable("a result that does not match the request").into()
-                );
+                return Err(ClientError::wrong_result().into());
             };
             all.extend(names);
         }

@@ -15,7 +15,7 @@
 //! A script with a compare such as `revision("k") = "12"` is a call, which [`parse_call`] reads.
 //!
 //! An extra blank line moves all operations after it into the next part. [`parse`] refuses a script where this has
-//! certainly happened, and [`doubt`] warns of one where it has probably happened.
+//! certainly happened, and [`warning`] warns of one where it has probably happened.
 
 use conclave_consensus::execution::kv::call::{self, Delete, KeyRange, Op, Put, Range, Txn};
 use conclave_consensus::execution::kv::{
@@ -128,9 +128,6 @@ pub fn warning(transaction: &Transaction) -> Option<&'static str> {
          second blank line",
     )
 }
-
-/// The earlier name of [`warning`].
-pub use self::warning as doubt;
 
 fn compare(text: &str, unit: Unit) -> Result<Compare, String> {
     const EXPECTED: &str =

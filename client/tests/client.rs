@@ -398,10 +398,10 @@ fn replicas_of_the_first_release_answer_beside_those_of_today_and_tell_no_detail
     run(async {
         let client = Client::connect(cluster.home(0)).unwrap();
         client.put(b"k", b"v").await.unwrap();
-        let rows = client.detailed_status(Duration::from_secs(20)).await.unwrap();
+        let rows = client.status(Duration::from_secs(20)).await.unwrap();
         assert_eq!(rows.len(), 4);
         for row in rows {
-            assert!(row.replica.status.is_ok(), "{row:?}");
+            assert!(row.status.is_ok(), "{row:?}");
             assert!(row.details.is_some(), "{row:?}");
         }
     });

@@ -120,7 +120,7 @@ fn the_library_reads_one_revision(cluster: &Cluster) {
         let past = Range { revision: Some(written), ..Range::new(KeyRange::prefix("b/")) };
         let listed = client.list(&past).await.expect("a past revision");
         assert_eq!(listed.result.count, 4);
-        client.compact(listed.revision).await.expect("a compaction");
+        client.call(&Call::Compact(listed.revision)).await.expect("a compaction");
         let refused = client.list(&past).await.map(drop);
         let compacted = CallError::Compacted { oldest: listed.revision };
         assert!(

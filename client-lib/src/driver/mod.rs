@@ -41,7 +41,7 @@ use crate::error::{ClientError, LedgerWentBack};
 use crate::proven_height::ProvenHeight;
 use crate::shared_home::SharedHome;
 use crate::socket::Sockets;
-use crate::status::DetailedStatus;
+use crate::status::ReplicaStatus;
 use crate::stored_members::StoredMembers;
 use browsing::Queries;
 pub(crate) use browsing::{AnyQuery, AnyReply, Browse, NotAsked};
@@ -91,7 +91,7 @@ pub(crate) enum Command {
     Status {
         /// The deadline for near replicas, and the latest one for distant ones.
         deadline: RangeInclusive<Instant>,
-        reply: oneshot::Sender<Vec<DetailedStatus>>,
+        reply: oneshot::Sender<Vec<ReplicaStatus>>,
     },
     Close {
         done: oneshot::Sender<()>,

@@ -134,8 +134,7 @@ impl Driver {
         }
         let (mut state, mut handover) = (None, None);
         if self.files.own.is_none() {
-            let taken =
-                SessionFile::take_among(most, &self.files.base, self.cluster, self.key.public());
+            let taken = SessionFile::take(most, &self.files.base, self.cluster, self.key.public());
             self.files.is_contended = taken.is_err();
             let (file, earlier) = taken?;
             let inherited = earlier.close.filter(|_| self.files.hands_on);

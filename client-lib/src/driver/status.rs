@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 
 use super::Driver;
 use crate::connection::{Down, Mismatch};
-use crate::status::{DetailedStatus, ReplicaStatus};
+use crate::status::ReplicaStatus;
 
 /// Failed attempts to connect after which a status question no longer waits for a replica. A single attempt may fail
 /// because either side is busy.
@@ -22,14 +22,14 @@ pub(super) struct PendingStatus {
     /// Failed attempts to connect to each replica since the question was asked.
     pub(super) failures: BTreeMap<ReplicaId, u32>,
     pub(super) answers: BTreeMap<ReplicaId, Box<NodeStatus>>,
-    reply: oneshot::Sender<Vec<DetailedStatus>>,
+    reply: oneshot::Sender<Vec<ReplicaStatus>>,
 }
 
 impl Driver {
     pub(super) fn ask_status(
         &mut self,
         deadline: RangeInclusive<Instant>,
-        reply: oneshot::Sender<Vec<DetailedStatus>>,
+        reply: oneshot::Sender<Vec<ReplicaStatus>>,
     ) {
         let token = self.take_token();
         for id in Vec::from_iter(self.core.connected()) {
@@ -100,11 +100,12 @@ impl Driver {
             let rejected = matches!(replica.down, Some(Down::Rejected { .. }));
             let unknown_key =
                 matches!(replica.down, Some(Down::Rejected { cause: Mismatch::UnknownKey, .. }));
-            DetailedStatus {
+            ReplicaStatus {
                 unknown_key: unknown_key && status.is_err(),
                 is_full: matches!(replica.down, Some(Down::Full(_))) && status.is_err(),
                 mismatched: rejected && status.is_err(),
-                replica: ReplicaStatus { member: replica.member.clone(), status },
+                member: replica.member.clone(),
+                status,
                 details,
             }
         });

@@ -201,5 +201,5 @@ impl Client {
 }
 
 fn mismatch() -> CallFailure {
-    ClientError::unreadable("a result that does not match the request").into()
+    ClientError::wrong_result().into()
 }

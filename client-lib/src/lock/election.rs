@@ -38,14 +38,6 @@ impl Client {
         Lock::acquire(self, name, value, ttl).await.map(Leadership)
     }
 
-    /// The entry of the leader of an election, or of the holder of a lock; `None` if there is none.
-    ///
-    /// # Errors
-    /// As [`Self::list`].
-    pub async fn leader(&self, name: &[u8]) -> Result<Option<Entry>, CallFailure> {
-        Ok(self.list(&holder(name)).await?.result.entries.pop())
-    }
-
     /// Follows the leader of an election, without taking part in it.
     #[must_use]
     pub fn leaders(&self, name: &[u8]) -> Leaders {

@@ -178,7 +178,7 @@ impl Client {
     /// As [`Self::govern`].
     pub async fn first_deployments(&self) -> Result<BTreeMap<String, Sequence>, GovernError> {
         let ask = async |read| self.inquire_as(self.seal_consistency(), &read).await;
-        let unexpected = || ClientError::unreadable("a result that does not match the request");
+        let unexpected = || ClientError::wrong_result();
         let Reply::Applications(listed) = ask(Operation::ListApplications).await?.reply else {
             return Err(unexpected().into());
         };

@@ -1,6 +1,6 @@
 //! The precautions before a vote that puts an application's code into force.
 
-use conclave_client_lib::client::{Client, DetailedStatus};
+use conclave_client_lib::client::{Client, ReplicaStatus};
 use conclave_client_lib::text::printable;
 use conclave_config::ExitCode;
 use conclave_consensus::common::types::ReplicaId;
@@ -84,8 +84,8 @@ async fn programs(
     overview: &Overview,
     deploy: &Deploy,
 ) -> Result<Vec<Program>, Failure> {
-    let rows = client.detailed_status(SILENCE.min(client.timeout())).await?;
-    let code = |row: &DetailedStatus| match &row.details {
+    let rows = client.status(SILENCE.min(client.timeout())).await?;
+    let code = |row: &ReplicaStatus| match &row.details {
         None => Code::Unknown,
         Some(details) if !details.applications.contains(&version_of(deploy)) => Code::Missing,
         Some(details) => {
@@ -93,7 +93,7 @@ async fn programs(
         }
     };
     let programs = overview.configuration.members.iter().map(|voter| {
-        let row = rows.iter().find(|row| row.replica.member.id == voter.id);
+        let row = rows.iter().find(|row| row.member.id == voter.id);
         (voter.id, row.map_or(Code::Unknown, code))
     });
     Ok(programs.collect())

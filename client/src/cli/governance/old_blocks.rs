@@ -1,7 +1,7 @@
 //! Keeps a vote from removing the only replica that has some of the old blocks. A newcomer votes as soon as it has the state, and
 //! may need days for the blocks below it.
 
-use conclave_client_lib::client::{Client, DetailedStatus};
+use conclave_client_lib::client::{Client, ReplicaStatus};
 use conclave_config::ExitCode;
 use conclave_consensus::common::types::{ReplicaId, Sequence};
 use conclave_consensus::execution::governance::{Governance, Overview, Seating, Step};
@@ -28,7 +28,7 @@ pub(super) async fn check(
     overview: &Overview,
     leaver: ReplicaId,
     is_accused: bool,
-    mut status: Option<Vec<DetailedStatus>>,
+    mut status: Option<Vec<ReplicaStatus>>,
 ) -> Result<Option<String>, Failure> {
     let patience = SILENCE.min(client.timeout());
     let deadline = Instant::now() + GRACE.min(patience);
@@ -39,9 +39,9 @@ pub(super) async fn check(
     loop {
         let mut rows = match status.take() {
             Some(rows) => rows,
-            None => client.detailed_status(patience).await?,
+            None => client.status(patience).await?,
         };
-        rows.retain(|row| stays(row.replica.member.id));
+        rows.retain(|row| stays(row.member.id));
         for learner in overview.governance.learners.values().filter(|it| stays(it.member.id)) {
             // Most removals risk nothing, and need not wait for an observer that is down.
             if first_lacked(&rows, leaver, Sequence(1)).is_none() {
@@ -85,8 +85,8 @@ fn leaving(governance: &Governance) -> BTreeSet<ReplicaId> {
     proposed.chain(replaced).chain(pending).collect()
 }
 
-fn risk(rows: &[DetailedStatus], leaver: ReplicaId) -> Option<Risk> {
-    let own = rows.iter().find(|row| row.replica.member.id == leaver);
+fn risk(rows: &[ReplicaStatus], leaver: ReplicaId) -> Option<Risk> {
+    let own = rows.iter().find(|row| row.member.id == leaver);
     let Some((row, (first, last))) = own.and_then(|row| Some((row, blocks_of(row)?))) else {
         return first_lacked(rows, leaver, Sequence(1)).map(Risk::Possible);
     };
@@ -96,8 +96,8 @@ fn risk(rows: &[DetailedStatus], leaver: ReplicaId) -> Option<Risk> {
 }
 
 /// The first block from this one on that no other replica reports. The blocks above all their tips are only on their way.
-fn first_lacked(rows: &[DetailedStatus], leaver: ReplicaId, from: Sequence) -> Option<Sequence> {
-    let others = rows.iter().filter(|row| row.replica.member.id != leaver);
+fn first_lacked(rows: &[ReplicaStatus], leaver: ReplicaId, from: Sequence) -> Option<Sequence> {
+    let others = rows.iter().filter(|row| row.member.id != leaver);
     let mut ranges = Vec::from_iter(others.filter_map(blocks_of));
     ranges.sort_unstable();
     let mut next = from;
@@ -111,8 +111,8 @@ fn first_lacked(rows: &[DetailedStatus], leaver: ReplicaId, from: Sequence) -> O
 }
 
 /// The first and the last of the blocks that a replica reports to have.
-fn blocks_of(row: &DetailedStatus) -> Option<(Sequence, Sequence)> {
-    let last = row.replica.status.as_ref().ok()?.height;
+fn blocks_of(row: &ReplicaStatus) -> Option<(Sequence, Sequence)> {
+    let last = row.status.as_ref().ok()?.height;
     let first =
         row.details.as_ref().and_then(|it| it.first_block.max(it.floor)).unwrap_or(Sequence(1));
     (first <= last).then_some((first, last))

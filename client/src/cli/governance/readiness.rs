@@ -2,7 +2,7 @@
 //!
 //! A replica may lie here. That only blocks changes of other voters, as its silence would, and `--force` overrides it.
 
-use conclave_client_lib::client::{Client, DetailedStatus};
+use conclave_client_lib::client::{Client, ReplicaStatus};
 use conclave_client_lib::text::printable_start;
 use conclave_config::ExitCode;
 use conclave_consensus::agreement::engine::ReplicaRole;
@@ -29,12 +29,12 @@ const ROUND_TRIPS: u64 = 2;
 /// obstacle has to last before it is a refusal.
 pub(super) async fn require(
     client: &Client,
-    obstacle: impl Fn(&[DetailedStatus], Quorums) -> Option<String>,
-) -> Result<Vec<DetailedStatus>, Failure> {
+    obstacle: impl Fn(&[ReplicaStatus], Quorums) -> Option<String>,
+) -> Result<Vec<ReplicaStatus>, Failure> {
     let patience = SILENCE.min(client.timeout());
     let deadline = Instant::now() + GRACE.min(patience);
     loop {
-        let rows = client.detailed_status(patience).await?;
+        let rows = client.status(patience).await?;
         match obstacle(&rows, client.genesis().faults().of(rows.len())) {
             None => return Ok(rows),
             Some(why) if Instant::now() >= deadline => {
@@ -49,7 +49,7 @@ pub(super) async fn require(
 /// enough to stop the cluster for good, since its removal needs a quorum too. An unfit voter may itself be `changed`,
 /// unless the quorum may depend on it: one that clients cannot reach may still vote.
 pub(super) fn unfit_voter(
-    rows: &[DetailedStatus],
+    rows: &[ReplicaStatus],
     sizes: Quorums,
     changed: Option<ReplicaId>,
 ) -> Option<String> {
@@ -70,7 +70,7 @@ pub(super) fn unfit_voter(
 
 /// Objects to a rotation to a key that the running node does not have.
 pub(super) fn missing_key(
-    rows: &[DetailedStatus],
+    rows: &[ReplicaStatus],
     replica: ReplicaId,
     key: PublicKey,
 ) -> Option<String> {
@@ -85,7 +85,7 @@ pub(super) fn missing_key(
 
 /// Objects to a limit within which f+1 voters report that they cannot work.
 pub(super) fn tight_limit(
-    rows: &[DetailedStatus],
+    rows: &[ReplicaStatus],
     sizes: Quorums,
     name: &str,
     value: u64,
@@ -116,23 +116,23 @@ pub(super) fn tight_limit(
 }
 
 fn of_voters<T: Copy>(
-    rows: &[DetailedStatus],
+    rows: &[ReplicaStatus],
     by_peer: &BTreeMap<ReplicaId, T>,
 ) -> impl Iterator<Item = T> {
     rows.iter().filter_map(|row| by_peer.get(&id(row)).copied())
 }
 
-fn id(row: &DetailedStatus) -> ReplicaId {
-    row.replica.member.id
+fn id(row: &ReplicaStatus) -> ReplicaId {
+    row.member.id
 }
 
-fn is_down(row: &DetailedStatus) -> bool {
+fn is_down(row: &ReplicaStatus) -> bool {
     let idle = [ReplicaRole::Rejoining, ReplicaRole::RolledBack, ReplicaRole::Removed];
-    let status = row.replica.status.as_ref().ok();
+    let status = row.status.as_ref().ok();
     status.is_none_or(|status| idle.into_iter().any(|role| status.engine.has_role(role)))
 }
 
-fn fault(row: &DetailedStatus) -> Option<String> {
+fn fault(row: &ReplicaStatus) -> Option<String> {
     if is_down(row) {
         return Some("is down".to_owned());
     }
@@ -145,7 +145,7 @@ fn fault(row: &DetailedStatus) -> Option<String> {
     not_ready.or_else(|| has_stayed.then(|| "has not moved to its new address".to_owned()))
 }
 
-fn missing_link(row: &DetailedStatus, voters: &[ReplicaId]) -> Option<String> {
+fn missing_link(row: &ReplicaStatus, voters: &[ReplicaId]) -> Option<String> {
     let disconnected = row.details.as_ref()?.disconnected.as_ref()?;
     let peer = voters.iter().find(|voter| disconnected.contains(voter))?;
     Some(format!("has no connection with replica {peer}"))
@@ -162,7 +162,7 @@ mod tests {
     const WELL: &str = "{}";
     const BEHIND: &str = r#"{"not_ready":"catching up"}"#;
 
-    fn rows(reports: &[&str]) -> (Vec<DetailedStatus>, Quorums) {
+    fn rows(reports: &[&str]) -> (Vec<ReplicaStatus>, Quorums) {
         let of = |(id, report): (_, &&str)| match *report {
             DOWN => row(id, None),
             report => {

@@ -1,7 +1,7 @@
 //! `conclave replica`: the changes that a replica's owner makes without a vote.
 
 use clap::{ArgGroup, Args, ValueEnum};
-use conclave_client_lib::client::{Client, DetailedStatus};
+use conclave_client_lib::client::{Client, ReplicaStatus};
 use conclave_client_lib::text::shown;
 use conclave_config::genesis::join_file;
 use conclave_config::{Address, ExitCode};
@@ -118,13 +118,13 @@ impl Replica {
         }
         warnings.extend(addresses::check(overview, next, None).await?);
         if voters.contains(present) {
-            let obstacle = |rows: &[DetailedStatus], sizes| {
+            let obstacle = |rows: &[ReplicaStatus], sizes| {
                 let missing =
                     readiness::missing_key(rows, replica, key).filter(|_| key != present.key);
                 readiness::unfit_voter(rows, sizes, Some(replica)).or(missing)
             };
             let rows = readiness::require(client, obstacle).await?;
-            let own = rows.into_iter().find(|row| row.replica.member.id == replica);
+            let own = rows.into_iter().find(|row| row.member.id == replica);
             let details = own.and_then(|row| row.details);
             let is_independent = details.as_ref().is_some_and(|it| it.independent);
             if key != present.key && is_independent && !epochs.own_replicas().contains(&key) {

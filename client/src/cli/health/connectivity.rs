@@ -3,21 +3,21 @@
 //! That a quorum runs is not enough: a replica whose link to the others is cut still replies to clients, and may still
 //! call itself a backup.
 
-use conclave_client_lib::client::DetailedStatus;
+use conclave_client_lib::client::ReplicaStatus;
 use conclave_consensus::agreement::engine::ReplicaRole;
 use conclave_consensus::clients::frames::client_wire::NodeStatus;
 use conclave_consensus::common::quorum::{Faults, Quorums};
 
 /// The connections between the replicas, as they report them.
 pub(crate) struct Connectivity<'a> {
-    rows: &'a [DetailedStatus],
+    rows: &'a [ReplicaStatus],
     sizes: Quorums,
     faults: Faults,
 }
 
 impl<'a> Connectivity<'a> {
     /// `rows` has a row for each replica of the cluster.
-    pub(crate) fn new(rows: &'a [DetailedStatus], faults: Faults) -> Self {
+    pub(crate) fn new(rows: &'a [ReplicaStatus], faults: Faults) -> Self {
         Self { rows, sizes: faults.of(rows.len()), faults }
     }
 
@@ -25,30 +25,30 @@ impl<'a> Connectivity<'a> {
     /// `None` if no such group is a quorum.
     pub(crate) fn group(
         &self,
-        counts: impl Fn(&DetailedStatus, &NodeStatus) -> bool,
+        counts: impl Fn(&ReplicaStatus, &NodeStatus) -> bool,
     ) -> Option<usize> {
-        self.largest_group(|row| row.replica.status.as_ref().is_ok_and(|it| counts(row, it)))
+        self.largest_group(|row| row.status.as_ref().is_ok_and(|it| counts(row, it)))
     }
 
     /// Whether the replicas that vote would be a quorum with those that did not reply to this client but are connected to
     /// others.
     pub(crate) fn has_quorum_out_of_reach(&self) -> bool {
-        let counts = |row: &DetailedStatus| match &row.replica.status {
+        let counts = |row: &ReplicaStatus| match &row.status {
             Ok(status) => status.engine.normal,
             Err(_) => self.is_reached_by_others(row),
         };
         // A candidate may still report connections to peers that have just died. If those peers had a leader, the candidate would
         // hear it.
-        let mut replies = self.rows.iter().filter_map(|row| row.replica.status.as_ref().ok());
+        let mut replies = self.rows.iter().filter_map(|row| row.status.as_ref().ok());
         !replies.all(|status| status.engine.has_role(ReplicaRole::Candidate))
             && self.largest_group(counts).is_some()
     }
 
     /// Whether so many replicas report a connection with this one that one of them tells the truth.
-    pub(crate) fn is_reached_by_others(&self, replica: &DetailedStatus) -> bool {
-        let reports = |row: &&DetailedStatus| {
+    pub(crate) fn is_reached_by_others(&self, replica: &ReplicaStatus) -> bool {
+        let reports = |row: &&ReplicaStatus| {
             let disconnected = row.details.as_ref().and_then(|it| it.disconnected.as_ref());
-            disconnected.is_some_and(|it| !it.contains(&replica.replica.member.id))
+            disconnected.is_some_and(|it| !it.contains(&replica.member.id))
         };
         let needed = if self.faults.replicas_may_lie() { self.sizes.f_plus_one() } else { 1 };
         self.rows.iter().filter(reports).count() >= needed
@@ -56,7 +56,7 @@ impl<'a> Connectivity<'a> {
 
     /// Tries each replica as the leader of those that it is connected to. Where replicas may lie they also vote to each
     /// other, so each member of the group needs a quorum of connections within it.
-    fn largest_group(&self, counts: impl Fn(&DetailedStatus) -> bool) -> Option<usize> {
+    fn largest_group(&self, counts: impl Fn(&ReplicaStatus) -> bool) -> Option<usize> {
         let all = self.able_to_vote(self.rows.iter().filter(|row| counts(row)).collect());
         let mut largest = 0;
         for leader in &all {
@@ -70,13 +70,13 @@ impl<'a> Connectivity<'a> {
     }
 
     /// Removes the replicas that have too few connections, until none is left that has. Each round removes one at least.
-    fn able_to_vote(&self, mut group: Vec<&'a DetailedStatus>) -> Vec<&'a DetailedStatus> {
+    fn able_to_vote(&self, mut group: Vec<&'a ReplicaStatus>) -> Vec<&'a ReplicaStatus> {
         let quorum = self.sizes.quorum();
         // A follower needs only itself and its leader.
         let needed = if self.faults.replicas_may_lie() { quorum } else { quorum.min(2) };
         loop {
-            let has_enough = |row: &&DetailedStatus| {
-                let peers_up = row.replica.status.as_ref().map_or(u32::MAX, |it| it.peers_up);
+            let has_enough = |row: &&ReplicaStatus| {
+                let peers_up = row.status.as_ref().map_or(u32::MAX, |it| it.peers_up);
                 (peers_up as usize).saturating_add(1) >= needed
                     && group.iter().filter(|other| are_connected(row, other)).count() >= needed
             };
@@ -90,10 +90,10 @@ impl<'a> Connectivity<'a> {
 }
 
 /// Whether neither of the two reports that it misses the other. A replica that lies thus removes only its own connections.
-fn are_connected(one: &DetailedStatus, other: &DetailedStatus) -> bool {
-    let misses = |row: &DetailedStatus, peer: &DetailedStatus| {
+fn are_connected(one: &ReplicaStatus, other: &ReplicaStatus) -> bool {
+    let misses = |row: &ReplicaStatus, peer: &ReplicaStatus| {
         let disconnected = row.details.as_ref().and_then(|details| details.disconnected.as_ref());
-        disconnected.is_some_and(|ids| ids.contains(&peer.replica.member.id))
+        disconnected.is_some_and(|ids| ids.contains(&peer.member.id))
     };
-    one.replica.member.id == other.replica.member.id || !(misses(one, other) || misses(other, one))
+    one.member.id == other.member.id || !(misses(one, other) || misses(other, one))
 }

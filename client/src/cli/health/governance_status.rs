@@ -1,7 +1,7 @@
 //! The part of `status` and `doctor` about the cluster as a whole: its version, the operators' consents, learners, open
 //! proposals, pending changes and owner notices.
 
-use conclave_client_lib::client::{Client, DetailedStatus};
+use conclave_client_lib::client::{Client, ReplicaStatus};
 use conclave_client_lib::for_cli::version_3_height;
 use conclave_config::date;
 use conclave_consensus::clients::frames::read_wire::Consistency;
@@ -27,7 +27,7 @@ const ID_DIGITS: usize = 12;
 /// The status of the voters, and of the cluster that they make up.
 pub(crate) struct Survey {
     /// A row for each present voter.
-    pub(crate) rows: Vec<DetailedStatus>,
+    pub(crate) rows: Vec<ReplicaStatus>,
     /// The quorums of these voters.
     pub(crate) sizes: Quorums,
     /// The version that f+1 replicas report; `None` if too few reply.
@@ -38,7 +38,7 @@ pub(crate) struct Survey {
     /// The number of applications that were deployed or have a reserved prefix.
     applications: usize,
     /// A row for each learner and observer.
-    pub(crate) learners: Vec<DetailedStatus>,
+    pub(crate) learners: Vec<ReplicaStatus>,
 }
 
 impl Survey {
@@ -61,7 +61,7 @@ impl Survey {
             });
         }
         survey.learners = asking.join_all().await.into_iter().flatten().collect();
-        survey.learners.sort_by_key(|row| row.replica.member.id);
+        survey.learners.sort_by_key(|row| row.member.id);
         Ok(survey)
     }
 
@@ -82,9 +82,9 @@ impl Survey {
         Ok(survey)
     }
 
-    fn new(sizes: Quorums, rows: Vec<DetailedStatus>) -> Self {
-        let reported = |row: &DetailedStatus| row.details.as_ref()?.cluster_version;
-        let replied = rows.iter().filter(|row| row.replica.status.is_ok());
+    fn new(sizes: Quorums, rows: Vec<ReplicaStatus>) -> Self {
+        let reported = |row: &ReplicaStatus| row.details.as_ref()?.cluster_version;
+        let replied = rows.iter().filter(|row| row.status.is_ok());
         let mut versions: Vec<_> =
             replied.map(|row| reported(row).unwrap_or(ClusterVersion::FIRST)).collect();
         versions.sort_unstable();
@@ -123,8 +123,8 @@ impl Survey {
     /// The same as JSON; `null` if too few replicas reply.
     pub(crate) fn json(&self) -> Value {
         let Some(version) = self.version else { return Value::Null };
-        let ids = |rows: Vec<&DetailedStatus>| -> Vec<ReplicaId> {
-            rows.iter().map(|row| row.replica.member.id).collect()
+        let ids = |rows: Vec<&ReplicaStatus>| -> Vec<ReplicaId> {
+            rows.iter().map(|row| row.member.id).collect()
         };
         let (consented, missing) = self.consents();
         let learners = self.admitted().map(|learner| {
@@ -227,7 +227,7 @@ impl Survey {
             let problem = format!("{consented}; the switch waits to be ordered.");
             notice("switch-waits", problem, String::new())
         } else {
-            let advice = if missing.iter().all(|row| row.replica.status.is_err()) {
+            let advice = if missing.iter().all(|row| row.status.is_err()) {
                 "A replica announces its consent only while it runs, so start those.".to_owned()
             } else {
                 format!(
@@ -268,8 +268,8 @@ impl Survey {
     }
 
     fn height_of(&self, learner: &Admitted) -> Option<u64> {
-        let row = self.learners.iter().find(|row| row.replica.member.id == learner.member.id)?;
-        Some(row.replica.status.as_ref().ok()?.height.0)
+        let row = self.learners.iter().find(|row| row.member.id == learner.member.id)?;
+        Some(row.status.as_ref().ok()?.height.0)
     }
 
     /// The open proposals of both lists.
@@ -279,10 +279,10 @@ impl Survey {
         all.map(AnyProposal::in_words)
     }
 
-    fn not_voted(&self, proposal: &Proposal<String>) -> Vec<&DetailedStatus> {
+    fn not_voted(&self, proposal: &Proposal<String>) -> Vec<&ReplicaStatus> {
         let has_voted =
             |id| self.overview.as_ref().is_some_and(|it| it.governance.has_voted(proposal, id));
-        self.rows.iter().filter(|row| !has_voted(row.replica.member.id)).collect()
+        self.rows.iter().filter(|row| !has_voted(row.member.id)).collect()
     }
 
     /// The lowest version above the one in force to which a voter has consented, or else the newest.
@@ -294,12 +294,12 @@ impl Survey {
 
     /// The voters that have consented to the next version, and the others. A consent counts if its replica reports it,
     /// or f+1 others do.
-    fn consents(&self) -> (Vec<&DetailedStatus>, Vec<&DetailedStatus>) {
+    fn consents(&self) -> (Vec<&ReplicaStatus>, Vec<&ReplicaStatus>) {
         let next = self.next_version();
         self.rows.iter().partition(|row| {
-            let reports = |by: &&DetailedStatus| {
+            let reports = |by: &&ReplicaStatus| {
                 let mut consents = by.details.iter().flat_map(|details| &details.consents);
-                consents.any(|it| it.replica == row.replica.member.id && it.version >= next)
+                consents.any(|it| it.replica == row.member.id && it.version >= next)
             };
             reports(row) || self.rows.iter().filter(reports).count() >= self.sizes.f_plus_one()
         })
@@ -347,7 +347,7 @@ mod tests {
     #[test]
     fn of_all_that_waits_only_an_owner_notice_needs_attention() {
         let mut survey = survey();
-        let members: Vec<_> = survey.rows.iter().map(|row| row.replica.member.clone()).collect();
+        let members: Vec<_> = survey.rows.iter().map(|row| row.member.clone()).collect();
         let owner = SecretKey::from_seed([5; 32]).public();
         let waiting = Some(WaitingOwner { owner, due: Timestamp(0) });
         let ownership = Ownership { owner: Some(owner), waiting, ..Ownership::default() };

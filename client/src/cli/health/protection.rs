@@ -1,14 +1,14 @@
 //! Finds out whether a home is protected against a collusion of the other replicas.
 
 use super::findings::{Finding, Severity, names};
-use conclave_client_lib::client::{Client, DetailedStatus};
+use conclave_client_lib::client::{Client, ReplicaStatus};
 use conclave_client_lib::for_cli::{former_own_replicas, why_no_own_replica_votes};
 use serde_json::{Value, json};
 
 /// The protection of one home.
 pub(super) struct Protection<'a> {
     /// The voters whose word it demands. For a node's home, that replica.
-    own: Vec<&'a DetailedStatus>,
+    own: Vec<&'a ReplicaStatus>,
     is_node: bool,
     /// Whether its requests can succeed as far as those voters are concerned.
     pub(super) can_be_served: bool,
@@ -18,9 +18,9 @@ pub(super) struct Protection<'a> {
 
 impl<'a> Protection<'a> {
     /// Compares the home of a client with the replicas' status. The client of a node's home has the replica's key.
-    pub(super) fn of(client: &Client, rows: &'a [DetailedStatus]) -> Self {
+    pub(super) fn of(client: &Client, rows: &'a [ReplicaStatus]) -> Self {
         let (chain, genesis) = (client.epochs(), client.genesis());
-        if let Some(row) = rows.iter().find(|row| row.replica.member.key == client.key()) {
+        if let Some(row) = rows.iter().find(|row| row.member.key == client.key()) {
             return Self {
                 own: vec![row],
                 is_node: true,
@@ -28,9 +28,8 @@ impl<'a> Protection<'a> {
                 findings: Vec::new(),
             };
         }
-        let own = Vec::from_iter(
-            rows.iter().filter(|row| chain.members().own().contains(row.replica.member.id)),
-        );
+        let own =
+            Vec::from_iter(rows.iter().filter(|row| chain.members().own().contains(row.member.id)));
         let finding = |condition, problem, advice: &str| Finding {
             severity: Severity::Impaired,
             condition,
@@ -44,7 +43,7 @@ impl<'a> Protection<'a> {
                 format!("This home gets no results: {why}."),
                 "",
             ));
-        } else if !own.is_empty() && own.iter().all(|row| row.replica.status.is_err()) {
+        } else if !own.is_empty() && own.iter().all(|row| row.status.is_err()) {
             let problem = format!(
                 "This home gets no results while its own replica {} is away.",
                 names(own.iter().copied())
@@ -63,7 +62,7 @@ impl<'a> Protection<'a> {
                 "Remove it from own-replicas, since a quorum could bring it back.",
             ));
         }
-        for row in own.iter().filter(|row| row.replica.status.is_ok() && !is_independent(row)) {
+        for row in own.iter().filter(|row| row.status.is_ok() && !is_independent(row)) {
             let problem = format!(
                 "This home relies on {}, which is not independent, and so would adopt a false state.",
                 names([*row])
@@ -84,7 +83,7 @@ impl<'a> Protection<'a> {
     /// The report's last line, unless the findings say it all.
     pub(super) fn sentence(&self) -> Option<String> {
         let own = names(self.own.iter().copied());
-        let is_known = self.own.iter().all(|row| row.replica.status.is_ok());
+        let is_known = self.own.iter().all(|row| row.status.is_ok());
         match (self.is_node, self.holds()) {
             (true, true) => Some(format!("This replica, {own}, is independent: no collusion of the others can change its ledger.")),
             (true, false) => is_known.then(|| format!("This replica, {own}, trusts a quorum; `conclave-node independent` protects it against collusion.")),
@@ -94,11 +93,11 @@ impl<'a> Protection<'a> {
     }
 
     pub(super) fn to_json(&self) -> Value {
-        let ids = Vec::from_iter(self.own.iter().map(|row| row.replica.member.id.0));
+        let ids = Vec::from_iter(self.own.iter().map(|row| row.member.id.0));
         json!({"protected": self.holds(), "own_replicas": ids})
     }
 }
 
-fn is_independent(row: &DetailedStatus) -> bool {
+fn is_independent(row: &ReplicaStatus) -> bool {
     row.details.as_ref().is_some_and(|details| details.independent)
 }

@@ -1,22 +1,20 @@
 //! Explains why the replicas refuse this home's key. The handshake gives no reason, but the home does.
 
-use conclave_client_lib::client::DetailedStatus;
+use conclave_client_lib::client::ReplicaStatus;
 use conclave_client_lib::for_cli::proven_height;
 
 use super::findings::{Finding, Severity, names};
 use crate::cli::common::Common;
 
 /// The finding for a key that most of the running replicas do not know.
-pub(super) fn explain(rows: &[DetailedStatus], common: &Common) -> Option<Finding> {
-    let refuses = |row: &&DetailedStatus| row.unknown_key;
-    if rows.iter().filter(refuses).count()
-        <= rows.iter().filter(|row| row.replica.status.is_ok()).count()
-    {
+pub(super) fn explain(rows: &[ReplicaStatus], common: &Common) -> Option<Finding> {
+    let refuses = |row: &&ReplicaStatus| row.unknown_key;
+    if rows.iter().filter(refuses).count() <= rows.iter().filter(|row| row.status.is_ok()).count() {
         return None;
     }
     let home = common.home_of_client_or_node().ok()?;
     let was_accepted = home.entry.is_some() || proven_height(&home).0 > 0;
-    let silent = names(rows.iter().filter(|row| row.replica.status.is_err() && !refuses(row)));
+    let silent = names(rows.iter().filter(|row| row.status.is_err() && !refuses(row)));
     let (cause, advice) = if common.node_home().is_some() {
         (
             "the others do not know this replica's key".to_owned(),

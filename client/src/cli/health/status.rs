@@ -1,7 +1,7 @@
 //! `conclave status`.
 
 use clap::Args;
-use conclave_client_lib::client::DetailedStatus;
+use conclave_client_lib::client::ReplicaStatus;
 use conclave_client_lib::text::shown;
 use conclave_config::{Algorithm, ExitCode, date};
 use conclave_consensus::clients::frames::client_wire::{LastSuspicion, NodeStatus};
@@ -65,9 +65,8 @@ impl Status {
 }
 
 /// Says how far a replica's archive is, if it has one. The replica may itself be behind the height that the cluster has `reached`.
-fn archive_line(row: &DetailedStatus, reached: u64) -> Option<String> {
-    let (archive, status) =
-        (row.details.as_ref()?.archive.as_ref()?, row.replica.status.as_ref().ok()?);
+fn archive_line(row: &ReplicaStatus, reached: u64) -> Option<String> {
+    let (archive, status) = (row.details.as_ref()?.archive.as_ref()?, row.status.as_ref().ok()?);
     let mut parts = Vec::new();
     if let Some(height) = archive.height {
         parts.push(format!("up to block {height}"));
@@ -87,15 +86,15 @@ fn archive_line(row: &DetailedStatus, reached: u64) -> Option<String> {
             .map(|it| format!("stopped: {}", printable_start(it, REASON_CHARACTERS_MAX))),
     );
     let words = if parts.is_empty() { "not opened yet".to_owned() } else { parts.join(", ") };
-    Some(format!("archive of replica {}: {words}\n", row.replica.member.id))
+    Some(format!("archive of replica {}: {words}\n", row.member.id))
 }
 
 /// Prints to stderr why replicas are not ready, as each of them reports it.
-fn tell_reasons(rows: &[DetailedStatus]) {
+fn tell_reasons(rows: &[ReplicaStatus]) {
     for row in rows {
         let reason = row.details.as_ref().and_then(|details| details.not_ready.as_deref());
         if let Some(reason) = reason {
-            let (id, reason) = (row.replica.member.id, shown(reason, REASON_CHARACTERS_MAX));
+            let (id, reason) = (row.member.id, shown(reason, REASON_CHARACTERS_MAX));
             // If stderr is closed, nobody can read the reason.
             let _ = writeln!(std::io::stderr(), "replica {id} says: {reason}");
         }
@@ -103,20 +102,20 @@ fn tell_reasons(rows: &[DetailedStatus]) {
 }
 
 /// The height that the cluster has reached.
-fn reached(rows: &[DetailedStatus], sizes: Quorums) -> u64 {
-    let answers = rows.iter().filter_map(|row| row.replica.status.as_ref().ok());
+fn reached(rows: &[ReplicaStatus], sizes: Quorums) -> u64 {
+    let answers = rows.iter().filter_map(|row| row.status.as_ref().ok());
     reached_by_enough(answers.map(|status| status.height.0).collect(), sizes)
 }
 
 /// The organizations against which a replica reports evidence.
-fn accused<'a>(rows: &'a [DetailedStatus], status: &NodeStatus) -> BTreeSet<&'a str> {
+fn accused<'a>(rows: &'a [ReplicaStatus], status: &NodeStatus) -> BTreeSet<&'a str> {
     let culprits = status.accusations.iter().map(|accusation| accusation.culprit);
-    let member = |id| rows.iter().map(|row| &row.replica.member).find(|member| member.id == id);
+    let member = |id| rows.iter().map(|row| &row.member).find(|member| member.id == id);
     culprits.filter_map(member).map(|member| member.organization.as_str()).collect()
 }
 
 /// The amount of evidence that a replica reports, and the organizations that it accuses.
-fn evidence(rows: &[DetailedStatus], status: &NodeStatus) -> String {
+fn evidence(rows: &[ReplicaStatus], status: &NodeStatus) -> String {
     let accused: Vec<&str> = accused(rows, status).into_iter().collect();
     match accused.as_slice() {
         [] => status.evidence.to_string(),
@@ -125,16 +124,16 @@ fn evidence(rows: &[DetailedStatus], status: &NodeStatus) -> String {
 }
 
 /// The last time that a replica wanted to leave a view, and why, if it reports that.
-fn suspicion(row: &DetailedStatus) -> Option<&LastSuspicion> {
+fn suspicion(row: &ReplicaStatus) -> Option<&LastSuspicion> {
     row.details.as_ref()?.last_suspicion.as_ref()
 }
 
 /// The lowest height that a replica has not pruned, if it reports that.
-fn floor(row: &DetailedStatus) -> Option<u64> {
+fn floor(row: &ReplicaStatus) -> Option<u64> {
     Some(row.details.as_ref()?.floor?.0)
 }
 
-fn table(rows: &[DetailedStatus], sizes: Quorums, view_or_term: &str) -> Table {
+fn table(rows: &[ReplicaStatus], sizes: Quorums, view_or_term: &str) -> Table {
     let reached = reached(rows, sizes);
     let word = |text: &str| printable_start(text, WORD_CHARACTERS_MAX);
     let mut header = vec![
@@ -156,9 +155,8 @@ fn table(rows: &[DetailedStatus], sizes: Quorums, view_or_term: &str) -> Table {
     header.extend(suspicions.then_some("last suspicion"));
     let mut table = Table::new(&header);
     for row in rows {
-        let mut cells =
-            vec![row.replica.member.id.to_string(), row.replica.member.organization.clone()];
-        match &row.replica.status {
+        let mut cells = vec![row.member.id.to_string(), row.member.organization.clone()];
+        match &row.status {
             Ok(status) => cells.extend([
                 word(&status.engine.role),
                 status.engine.view.to_string(),
@@ -200,13 +198,13 @@ pub(crate) fn shorten(value: &mut Value, characters_max: usize) {
 }
 
 /// The rows as `status -w json` shows them.
-pub(crate) fn json_rows(rows: &[DetailedStatus], sizes: Quorums) -> Vec<Value> {
+pub(crate) fn json_rows(rows: &[ReplicaStatus], sizes: Quorums) -> Vec<Value> {
     let reached = reached(rows, sizes);
     rows.iter()
-        .map(|row| match &row.replica.status {
+        .map(|row| match &row.status {
             Ok(status) => json!({
-                "replica": row.replica.member.id.0,
-                "organization": row.replica.member.organization,
+                "replica": row.member.id.0,
+                "organization": row.member.organization,
                 "role": status.engine.role,
                 "view": status.engine.view,
                 "round": status.engine.round(),
@@ -235,8 +233,8 @@ pub(crate) fn json_rows(rows: &[DetailedStatus], sizes: Quorums) -> Vec<Value> {
                 "accused": accused(rows, status),
             }),
             Err(reason) => json!({
-                "replica": row.replica.member.id.0,
-                "organization": row.replica.member.organization,
+                "replica": row.member.id.0,
+                "organization": row.member.organization,
                 "role": "unreachable",
                 "view": null,
                 "height": null,
@@ -258,7 +256,6 @@ pub(crate) fn json_rows(rows: &[DetailedStatus], sizes: Quorums) -> Vec<Value> {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use conclave_client_lib::client::ReplicaStatus;
     use conclave_consensus::agreement::engine::EngineStatus;
     use conclave_consensus::agreement::evidence::{Accusation, Subject};
     use conclave_consensus::clients::frames::client_wire::StatusDetails;
@@ -272,7 +269,7 @@ pub(crate) mod tests {
     }
 
     /// The row of a backup that has reached `height`, or of a replica that does not answer if `height` is `None`.
-    pub(in crate::cli) fn row(id: u16, height: Option<u64>) -> DetailedStatus {
+    pub(in crate::cli) fn row(id: u16, height: Option<u64>) -> ReplicaStatus {
         let member = Member {
             id: ReplicaId(id),
             organization: "acme".into(),
@@ -309,7 +306,14 @@ pub(crate) mod tests {
             })
         });
         let status = status.ok_or_else(|| "no answer".into());
-        DetailedStatus::without_details(ReplicaStatus { member, status })
+        ReplicaStatus {
+            member,
+            status,
+            details: None,
+            mismatched: false,
+            unknown_key: false,
+            is_full: false,
+        }
     }
 
     #[test]
@@ -330,7 +334,7 @@ pub(crate) mod tests {
     #[test]
     fn a_lying_replica_makes_no_other_look_late_and_cannot_flood_the_output() {
         let mut rows: Vec<_> = (0..4).map(|id| row(id, Some(200))).collect();
-        let Ok(liar) = &mut rows[3].replica.status else { panic!("the replica has no status") };
+        let Ok(liar) = &mut rows[3].status else { panic!("the replica has no status") };
         liar.height = Sequence(u64::MAX);
         liar.engine.role = "x".repeat(1 << 20);
         liar.version = "\x1b[2J".repeat(1 << 20);
@@ -341,9 +345,9 @@ pub(crate) mod tests {
         assert!(text.len() < 4_000 && !text.contains('\x1b'), "{text}");
     }
 
-    fn of_role(id: u16, role: &str) -> DetailedStatus {
+    fn of_role(id: u16, role: &str) -> ReplicaStatus {
         let mut row = row(id, Some(7));
-        let Ok(status) = &mut row.replica.status else { panic!("the replica has no status") };
+        let Ok(status) = &mut row.status else { panic!("the replica has no status") };
         (status.engine.role, status.engine.normal) = (role.into(), role == "backup");
         row
     }
@@ -372,7 +376,7 @@ pub(crate) mod tests {
     #[test]
     fn a_row_names_the_organizations_that_a_replica_holds_evidence_against() {
         let mut rows = [row(0, Some(1)), row(1, Some(1))];
-        rows[1].replica.member.organization = "initech".into();
+        rows[1].member.organization = "initech".into();
         let subject = Subject { view: View(0), sequence: Sequence(7) };
         let accusation = Accusation {
             culprit: ReplicaId(1),
@@ -381,7 +385,7 @@ pub(crate) mod tests {
             unfounded: false,
             subject,
         };
-        let Ok(status) = &mut rows[0].replica.status else { panic!("the replica has no status") };
+        let Ok(status) = &mut rows[0].status else { panic!("the replica has no status") };
         (status.evidence, status.accusations) = (1, vec![accusation]);
         assert_eq!(json_rows(&rows, four())[0]["accused"], json!(["initech"]));
         assert_eq!(json_rows(&rows, four())[1]["accused"], json!([]));

@@ -1,7 +1,7 @@
 //! Finds the replicas that have executed a certified block without making a checkpoint there, as on another branch of a fork. Their
 //! ledgers cannot be compared with the others.
 
-use conclave_client_lib::client::DetailedStatus;
+use conclave_client_lib::client::ReplicaStatus;
 use conclave_consensus::common::types::{ReplicaId, Sequence};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,7 +15,7 @@ const CHECKPOINT_TIME: Duration = Duration::from_secs(3);
 
 /// Asks a second time if a checkpoint is missing, since it may only be late.
 pub(super) async fn check(cluster: &Cluster<'_>, common: &Common) -> Option<Finding> {
-    let statuses = cluster.rows.iter().filter_map(|row| row.replica.status.as_ref().ok());
+    let statuses = cluster.rows.iter().filter_map(|row| row.status.as_ref().ok());
     let certified =
         Sequence(reached_by_enough(statuses.map(|it| it.engine.stable.0).collect(), cluster.sizes));
     let before = lacking(cluster.rows, certified);
@@ -26,7 +26,7 @@ pub(super) async fn check(cluster: &Cluster<'_>, common: &Common) -> Option<Find
     let client = common.connect_for_status().ok()?;
     let rows = closing(&client, client.status_from_afar(STATUS_TIMEOUT)).await.ok()?;
     let still = &before & &lacking(&rows, certified);
-    let who = names(rows.iter().filter(|row| still.contains(&row.replica.member.id)));
+    let who = names(rows.iter().filter(|row| still.contains(&row.member.id)));
     (!still.is_empty()).then(|| Finding {
         severity: Severity::Impaired,
         condition: "ledger-not-compared",
@@ -35,13 +35,13 @@ pub(super) async fn check(cluster: &Cluster<'_>, common: &Common) -> Option<Find
     })
 }
 
-fn lacking(rows: &[DetailedStatus], certified: Sequence) -> BTreeSet<ReplicaId> {
-    let lacks = |row: &&DetailedStatus| {
+fn lacking(rows: &[ReplicaStatus], certified: Sequence) -> BTreeSet<ReplicaId> {
+    let lacks = |row: &&ReplicaStatus| {
         let own =
             Vec::from_iter(row.details.iter().flat_map(|it| &it.checkpoints).map(|it| it.height));
-        row.replica.status.as_ref().is_ok_and(|status| status.height >= certified)
+        row.status.as_ref().is_ok_and(|status| status.height >= certified)
             && own.first().is_some_and(|oldest| *oldest < certified)
             && !own.contains(&certified)
     };
-    rows.iter().filter(lacks).map(|row| row.replica.member.id).collect()
+    rows.iter().filter(lacks).map(|row| row.member.id).collect()
 }

@@ -1,6 +1,6 @@
 //! Judges from the replicas' status whether a quorum works together, and how far it has come.
 
-use conclave_client_lib::client::DetailedStatus;
+use conclave_client_lib::client::ReplicaStatus;
 use conclave_config::ExitCode;
 use conclave_consensus::agreement::engine::ReplicaRole;
 use conclave_consensus::clients::frames::client_wire::NodeStatus;
@@ -14,9 +14,9 @@ use crate::cli::output::{Failure, printable_start};
 pub(super) const REASON_CHARACTERS_MAX: usize = 500;
 
 /// Returns an error that says what to do, unless a quorum works together.
-pub(crate) fn verdict(rows: &[DetailedStatus], faults: Faults) -> Result<(), Failure> {
+pub(crate) fn verdict(rows: &[ReplicaStatus], faults: Faults) -> Result<(), Failure> {
     let (all, quorum) = (rows.len(), faults.of(rows.len()).quorum());
-    let answers = || rows.iter().filter_map(|row| row.replica.status.as_ref().ok());
+    let answers = || rows.iter().filter_map(|row| row.status.as_ref().ok());
     let answered = answers().count();
     if answered < quorum {
         return Err(Failure::new(
@@ -28,16 +28,15 @@ pub(crate) fn verdict(rows: &[DetailedStatus], faults: Faults) -> Result<(), Fai
     }
     let forgot = answers().filter(|status| has_forgotten(status)).count();
     let lost = |with_silent| {
-        let lost = rows
-            .iter()
-            .filter(|row| row.replica.status.as_deref().map_or(with_silent, has_forgotten));
-        Vec::from_iter(lost.map(|row| row.replica.member.id.to_string()))
+        let lost =
+            rows.iter().filter(|row| row.status.as_deref().map_or(with_silent, has_forgotten));
+        Vec::from_iter(lost.map(|row| row.member.id.to_string()))
     };
     let working = answers().filter(|status| status.engine.normal).count();
     let disputed = rows.iter().filter(|row| is_disputed(row)).count();
     let connectivity = Connectivity::new(rows, faults);
     // Replicas that only this client cannot reach may complete the quorum.
-    let cut_off = |among: fn(&DetailedStatus, &NodeStatus) -> bool| {
+    let cut_off = |among: fn(&ReplicaStatus, &NodeStatus) -> bool| {
         connectivity.group(among).is_none() && !connectivity.has_quorum_out_of_reach()
     };
     let message = if all - forgot < quorum && answers().all(|status| status.height.0 == 0) {
@@ -110,11 +109,11 @@ pub(crate) fn reached_by_enough(mut heights: Vec<u64>, sizes: Quorums) -> u64 {
 }
 
 /// Whether a replica says that its ledger is disputed.
-pub(super) fn is_disputed(row: &DetailedStatus) -> bool {
+pub(super) fn is_disputed(row: &ReplicaStatus) -> bool {
     row.details.as_ref().is_some_and(|details| details.dispute.is_some())
 }
 
 /// A replica's report that nothing can be decided because too few clocks agree.
-fn clocks_apart(row: &DetailedStatus) -> Option<&String> {
+fn clocks_apart(row: &ReplicaStatus) -> Option<&String> {
     row.details.as_ref()?.clocks_apart.as_ref()
 }

@@ -92,7 +92,7 @@ impl Import {
     fn reading_of_home(&self, common: &Common) -> Result<Reading, Failure> {
         let home = common.home()?;
         let (bytes_max, known) = (
-            transaction_bytes_max(&home),
+            transaction_bytes_max(&home.genesis.limits),
             SealsFile::load(home.config.directories()[0], home.cluster)?,
         );
         let prefix = known.client.or(home.entry).map(|entry| entry.prefix).unwrap_or_default();
@@ -102,7 +102,7 @@ impl Import {
 
 async fn is_reachable(client: &Client) -> bool {
     let rows = client.status_from_afar(STATUS_TIMEOUT).await.unwrap_or_default();
-    let replied = rows.iter().filter(|it| it.replica.status.is_ok()).count();
+    let replied = rows.iter().filter(|it| it.status.is_ok()).count();
     replied >= client.genesis().faults().of(rows.len().max(1)).quorum()
 }
 

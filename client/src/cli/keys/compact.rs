@@ -5,7 +5,7 @@ use conclave_client_lib::calls::CallFailure;
 use conclave_client_lib::error::ClientError;
 use conclave_config::ExitCode;
 use conclave_consensus::common::outcome::Refusal;
-use conclave_consensus::execution::kv::call::{CallError, Revision};
+use conclave_consensus::execution::kv::call::{Call, CallError, Revision};
 use serde_json::json;
 
 use crate::cli::common::Common;
@@ -31,7 +31,8 @@ impl Compact {
         let mut receipt = self.receipt.open(client.genesis()).await?;
         let printed = !receipt.takes_stdout();
         common.writes();
-        let compaction = async { client.compact(Revision(self.revision)).await.map_err(explain) };
+        let compaction =
+            async { client.call(&Call::Compact(Revision(self.revision))).await.map_err(explain) };
         let called = receipt.closing(&client, compaction).await?;
         let (compacted, revision, height) = (self.revision, called.revision.0, called.height.0);
         common.written(height);

@@ -106,9 +106,7 @@ impl Get {
         let mut browser = Browser::open(client).await?;
         let rows = client.status_from_afar(common.timeout().unwrap_or(STATUS_TIMEOUT)).await?;
         let mut held: BTreeMap<&Accusation, BTreeSet<usize>> = BTreeMap::new();
-        for (by, status) in
-            rows.iter().filter_map(|row| row.replica.status.as_ref().ok()).enumerate()
-        {
+        for (by, status) in rows.iter().filter_map(|row| row.status.as_ref().ok()).enumerate() {
             let is_meant = |it: &&Accusation| {
                 it.file_name() == self.which || it.culprit.to_string() == self.which
             };
@@ -215,7 +213,7 @@ async fn ask(common: &Common) -> Result<ExitCode, Failure> {
     let protocol = Protocol::of(client.genesis());
     let rows = client.status_from_afar(common.timeout().unwrap_or(STATUS_TIMEOUT)).await;
     client.close().await;
-    let rows = Vec::from_iter(rows?.into_iter().map(|row| row.replica));
+    let rows = rows?;
     let mut held: BTreeMap<Accusation, BTreeSet<u16>> = BTreeMap::new();
     let mut answered = 0;
     for row in &rows {

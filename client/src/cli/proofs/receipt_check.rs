@@ -132,8 +132,7 @@ async fn confirm(source: &Source<'_>, verified: &Verified<'_>) -> Result<String,
 
 async fn warn_unless_independent(client: &Client, replica: &Member) {
     let rows = client.status_from_afar(STATUS_TIMEOUT).await.unwrap_or_default();
-    let own =
-        rows.iter().find(|row| row.replica.member.key == replica.key && row.replica.status.is_ok());
+    let own = rows.iter().find(|row| row.member.key == replica.key && row.status.is_ok());
     if own.is_some_and(|row| row.details.as_ref().is_none_or(|it| !it.independent)) {
         warn_of_trust(replica.id);
     }

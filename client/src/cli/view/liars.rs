@@ -3,7 +3,7 @@
 //! the genesis gives the key to that organization.
 
 use conclave_client_lib::browse::Browser;
-use conclave_client_lib::client::{Client, DetailedStatus};
+use conclave_client_lib::client::{Client, ReplicaStatus};
 use conclave_client_lib::text::to_base64;
 use conclave_config::{Attribution, Protocol};
 use conclave_consensus::agreement::evidence::{
@@ -40,16 +40,16 @@ pub(super) type Proofs = BTreeMap<ReplicaId, bool>;
 
 impl Liars {
     /// Takes the accusations from the replicas' status, and returns what is proven so far.
-    pub(super) fn hear(&self, rows: &[DetailedStatus], genesis: &Genesis) -> Proofs {
+    pub(super) fn hear(&self, rows: &[ReplicaStatus], genesis: &Genesis) -> Proofs {
         let files = self.files.lock();
         let is_guilty = |accusation: &Accusation| accusation.verdict() == Verdict::Guilty;
         let is_open = |it: &Accusation| {
             let held = files.get(&it.culprit).map(|(_, proven)| &proven.accusation);
             held.is_none_or(|held| is_guilty(it) && !is_guilty(held))
-                && rows.iter().any(|row| row.replica.member.id == it.culprit)
+                && rows.iter().any(|row| row.member.id == it.culprit)
         };
         let mut accusers: BTreeMap<&Accusation, usize> = BTreeMap::new();
-        for status in rows.iter().filter_map(|row| row.replica.status.as_ref().ok()) {
+        for status in rows.iter().filter_map(|row| row.status.as_ref().ok()) {
             let open = status.accusations.iter().filter(|it| is_open(it));
             for accusation in open.collect::<BTreeSet<_>>() {
                 *accusers.entry(accusation).or_default() += 1;
@@ -59,7 +59,7 @@ impl Liars {
         open.sort_by_key(|(_, accusers)| Reverse(*accusers));
         *self.open.lock() = open.into_iter().map(|(accusation, _)| accusation.clone()).collect();
         self.accused.notify_one();
-        let proofs = rows.iter().map(|row| &row.replica.member).filter_map(|member| {
+        let proofs = rows.iter().map(|row| &row.member).filter_map(|member| {
             let (_, Proven { culprit, accusation }) = files.get(&member.id)?;
             let signer = Attribution::of(culprit, genesis);
             let is_theirs = signer.is_in_genesis() && signer.organization() == member.organization;
@@ -151,7 +151,7 @@ mod tests {
         let mut rows = healthy(100);
         for (row, culprits) in rows.iter_mut().zip([&[3][..], &[3], &[], &[0, 0, 0, 99]]) {
             let accusations = culprits.iter().copied().map(against).collect();
-            row.replica.status.as_mut().unwrap().accusations = accusations;
+            row.status.as_mut().unwrap().accusations = accusations;
         }
         let liars = Liars::default();
         assert_eq!(liars.hear(&rows, &genesis_of(&rows)), Proofs::new());
@@ -162,7 +162,7 @@ mod tests {
     fn only_a_guilty_key_of_the_genesis_makes_its_organization_a_liar() {
         let rows = healthy(100);
         let lied = |kind, key: Option<PublicKey>| {
-            let member = rows[3].replica.member.clone();
+            let member = rows[3].member.clone();
             let culprit = Member { key: key.unwrap_or(member.key), ..member };
             let any = || (Vec::new(), Signature::from([0; 64]));
             let evidence = Evidence::contradiction(culprit.id, Epoch(0), kind, any(), any());
@@ -178,8 +178,8 @@ mod tests {
         assert!(!lied(kind::COMMIT, Some(SecretKey::generate().public())));
     }
 
-    fn genesis_of(rows: &[DetailedStatus]) -> Genesis {
-        let members = rows.iter().map(|row| row.replica.member.clone()).collect();
+    fn genesis_of(rows: &[ReplicaStatus]) -> Genesis {
+        let members = rows.iter().map(|row| row.member.clone()).collect();
         Genesis {
             name: "trade".into(),
             protocol: "pbft".into(),

@@ -1,7 +1,7 @@
 //! Combines the replicas' status into one picture: a JSON document with the verdict, the ring and the charts' figures.
 
 use super::liars::Proofs;
-use conclave_client_lib::client::DetailedStatus;
+use conclave_client_lib::client::ReplicaStatus;
 use conclave_consensus::clients::frames::client_wire::NodeStatus;
 use conclave_consensus::common::roster::Stage;
 use conclave_consensus::common::types::ReplicaId;
@@ -90,15 +90,15 @@ pub(super) fn median(mut numbers: Vec<u64>) -> Option<u64> {
     numbers.get(numbers.len() / 2).copied()
 }
 
-fn status(row: &DetailedStatus) -> Option<&NodeStatus> {
-    row.replica.status.as_deref().ok()
+fn status(row: &ReplicaStatus) -> Option<&NodeStatus> {
+    row.status.as_deref().ok()
 }
 
-fn replica(cluster: &Cluster<'_>, row: &DetailedStatus, state: State, proofs: &Proofs) -> Value {
-    let member = &row.replica.member;
-    let accuses = |other: &&DetailedStatus| {
+fn replica(cluster: &Cluster<'_>, row: &ReplicaStatus, state: State, proofs: &Proofs) -> Value {
+    let member = &row.member;
+    let accuses = |other: &&ReplicaStatus| {
         let mut accusations = status(other).into_iter().flat_map(|status| &status.accusations);
-        other.replica.member.id != member.id && accusations.any(|it| it.culprit == member.id)
+        other.member.id != member.id && accusations.any(|it| it.culprit == member.id)
     };
     json!({
         "id": member.id.0,
@@ -130,7 +130,7 @@ fn followers(cluster: &Cluster<'_>) -> Vec<Value> {
     agreed.map(follower).collect()
 }
 
-fn state(cluster: &Cluster<'_>, row: &DetailedStatus) -> State {
+fn state(cluster: &Cluster<'_>, row: &ReplicaStatus) -> State {
     let Some(own) = status(row) else { return State::Silent };
     let others = cluster.rows.iter().filter_map(status).count() - 1;
     if 2 * unlinked(cluster, row).len() > others {
@@ -145,21 +145,20 @@ fn state(cluster: &Cluster<'_>, row: &DetailedStatus) -> State {
 }
 
 /// The replicas that run and have no link with this one, as either end reports.
-fn unlinked(cluster: &Cluster<'_>, row: &DetailedStatus) -> BTreeSet<u16> {
-    let misses = |one: &DetailedStatus, other: &DetailedStatus| {
+fn unlinked(cluster: &Cluster<'_>, row: &ReplicaStatus) -> BTreeSet<u16> {
+    let misses = |one: &ReplicaStatus, other: &ReplicaStatus| {
         let missed = one.details.as_ref().and_then(|details| details.disconnected.as_ref());
-        missed.is_some_and(|ids| ids.contains(&other.replica.member.id))
+        missed.is_some_and(|ids| ids.contains(&other.member.id))
     };
-    let id = row.replica.member.id;
-    let running =
-        cluster.rows.iter().filter(|it| it.replica.member.id != id && status(it).is_some());
+    let id = row.member.id;
+    let running = cluster.rows.iter().filter(|it| it.member.id != id && status(it).is_some());
     let unlinked = running.filter(|other| misses(row, other) || misses(other, row));
-    unlinked.map(|other| other.replica.member.id.0).collect()
+    unlinked.map(|other| other.member.id.0).collect()
 }
 
 /// The time from a proposal to its execution: the median of each replica's median, so that a liar cannot move it.
 fn latency_us(cluster: &Cluster<'_>, above: u64) -> Option<u64> {
-    let of_replica = |row: &DetailedStatus| {
+    let of_replica = |row: &ReplicaStatus| {
         let slots = row.details.as_ref()?.slots.iter();
         let whole =
             slots.filter(|it| it.sequence > above && it.requests > 0 && !it.proposed.is_empty());
@@ -175,7 +174,7 @@ mod tests {
     use crate::cli::health::status::tests::row;
     use conclave_config::Algorithm;
 
-    fn of(rows: &[DetailedStatus]) -> Value {
+    fn of(rows: &[ReplicaStatus]) -> Value {
         let (sizes, protocol) = (Faults::Byzantine.of(4), Algorithm::Pbft);
         picture(
             "test",

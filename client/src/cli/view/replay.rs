@@ -4,7 +4,7 @@
 use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use conclave_client_lib::client::DetailedStatus;
+use conclave_client_lib::client::ReplicaStatus;
 use conclave_consensus::clients::frames::client_wire::{SlotHistory, StatusDetails};
 use conclave_consensus::common::membership::Role;
 use serde::Deserialize;
@@ -103,12 +103,12 @@ async fn last_change(State(site): State<Site>) -> Reply {
     Ok(Json(json!(change(&Cluster::now(site.client.genesis(), &rows)))))
 }
 
-fn details(rows: &[DetailedStatus]) -> impl Iterator<Item = (u16, &StatusDetails)> {
-    rows.iter().filter_map(|row| Some((row.replica.member.id.0, row.details.as_ref()?)))
+fn details(rows: &[ReplicaStatus]) -> impl Iterator<Item = (u16, &StatusDetails)> {
+    rows.iter().filter_map(|row| Some((row.member.id.0, row.details.as_ref()?)))
 }
 
 fn histories(
-    rows: &[DetailedStatus],
+    rows: &[ReplicaStatus],
     height: u64,
 ) -> impl Iterator<Item = (u16, &StatusDetails, &SlotHistory)> {
     details(rows).filter_map(move |(id, details)| {
@@ -214,7 +214,7 @@ fn change(cluster: &Cluster<'_>) -> Option<Value> {
         cluster
             .rows
             .iter()
-            .filter_map(|row| Some(row.replica.status.as_ref().ok()?.engine.epoch.0))
+            .filter_map(|row| Some(row.status.as_ref().ok()?.engine.epoch.0))
             .collect(),
     );
     for (id, details) in details(cluster.rows) {

@@ -3,7 +3,7 @@
 use super::tests::{details, healthy, said};
 use super::{Cluster, Severity, examine};
 use crate::cli::health::status::tests::row;
-use conclave_client_lib::client::DetailedStatus;
+use conclave_client_lib::client::ReplicaStatus;
 use conclave_config::Algorithm;
 use conclave_consensus::agreement::evidence::{Accusation, Subject};
 use conclave_consensus::common::dispute::Dispute;
@@ -20,7 +20,7 @@ fn critical_alerts() -> impl Iterator<Item = &'static str> {
 }
 
 /// The status of replica 3 while this alert fires for it alone, and the finding that has to follow.
-fn while_firing(alert: &str) -> (DetailedStatus, &'static str) {
+fn while_firing(alert: &str) -> (ReplicaStatus, &'static str) {
     let saying = |json| {
         let mut row = healthy(9).remove(3);
         row.details = details(json);
@@ -71,7 +71,7 @@ fn while_firing(alert: &str) -> (DetailedStatus, &'static str) {
     }
 }
 
-fn troubles(rows: &[DetailedStatus], learners: &[DetailedStatus]) -> Vec<&'static str> {
+fn troubles(rows: &[ReplicaStatus], learners: &[ReplicaStatus]) -> Vec<&'static str> {
     let (sizes, protocol) = (Faults::Byzantine.of(4), Algorithm::Pbft);
     let findings =
         examine(&Cluster { rows, learners, sizes, protocol, window: Some(256), now_ms: 0 })

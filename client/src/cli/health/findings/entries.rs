@@ -1,6 +1,6 @@
 //! Compares what the ledger says of each replica with what its node and its peers report.
 
-use conclave_client_lib::client::DetailedStatus;
+use conclave_client_lib::client::ReplicaStatus;
 use conclave_consensus::clients::frames::client_wire::HomeStatus;
 use conclave_consensus::execution::governance::{Overview, Seating};
 use std::collections::BTreeMap;
@@ -9,7 +9,7 @@ use super::{Finding, Severity, name, names, words};
 use crate::cli::common::listening::serves;
 
 /// All differences. `rows` are those of voters, learners and observers.
-pub(crate) fn differences(rows: &[&DetailedStatus], overview: Option<&Overview>) -> Vec<Finding> {
+pub(crate) fn differences(rows: &[&ReplicaStatus], overview: Option<&Overview>) -> Vec<Finding> {
     let mut findings = shared_addresses(rows, overview);
     for row in rows {
         findings.extend(twins(row, rows));
@@ -25,15 +25,15 @@ pub(crate) fn differences(rows: &[&DetailedStatus], overview: Option<&Overview>)
     findings
 }
 
-fn shared_addresses(rows: &[&DetailedStatus], overview: Option<&Overview>) -> Vec<Finding> {
+fn shared_addresses(rows: &[&ReplicaStatus], overview: Option<&Overview>) -> Vec<Finding> {
     // A learner may wait at the address of the voter that it replaces.
-    let replaces = |row: &DetailedStatus| {
-        let learner = overview.and_then(|it| it.governance.learners.get(&row.replica.member.id));
+    let replaces = |row: &ReplicaStatus| {
+        let learner = overview.and_then(|it| it.governance.learners.get(&row.member.id));
         learner.is_some_and(|learner| matches!(learner.seating, Seating::Replacing(_)))
     };
-    let mut users: BTreeMap<&str, Vec<&DetailedStatus>> = BTreeMap::new();
+    let mut users: BTreeMap<&str, Vec<&ReplicaStatus>> = BTreeMap::new();
     for row in rows.iter().filter(|row| !replaces(row)) {
-        for address in [&row.replica.member.address, &row.replica.member.client_address] {
+        for address in [&row.member.address, &row.member.client_address] {
             users.entry(address).or_default().push(row);
         }
     }
@@ -51,9 +51,8 @@ fn shared_addresses(rows: &[&DetailedStatus], overview: Option<&Overview>) -> Ve
     users.into_iter().filter(|(_, users)| users.len() > 1).map(finding).collect()
 }
 
-fn twins(row: &DetailedStatus, rows: &[&DetailedStatus]) -> Option<Finding> {
-    let seen =
-        |by: &DetailedStatus| by.details.as_ref()?.twins.get(&row.replica.member.id).copied();
+fn twins(row: &ReplicaStatus, rows: &[&ReplicaStatus]) -> Option<Finding> {
+    let seen = |by: &ReplicaStatus| by.details.as_ref()?.twins.get(&row.member.id).copied();
     let [one, other] = rows.iter().find_map(|by| seen(by))?;
     let witnesses = names(rows.iter().copied().filter(|by| seen(by).is_some()));
     Some(Finding {
@@ -69,13 +68,12 @@ fn twins(row: &DetailedStatus, rows: &[&DetailedStatus]) -> Option<Finding> {
     })
 }
 
-fn gap(row: &DetailedStatus, rows: &[&DetailedStatus]) -> Option<Finding> {
-    let first_block = |row: &DetailedStatus| row.details.as_ref()?.first_block;
+fn gap(row: &ReplicaStatus, rows: &[&ReplicaStatus]) -> Option<Finding> {
+    let first_block = |row: &ReplicaStatus| row.details.as_ref()?.first_block;
     let floor = row.details.as_ref()?.floor?;
     let first = first_block(row).filter(|first| first.0 > floor.0.max(1))?;
     // An empty ledger begins with block 1 too.
-    let has_blocks =
-        |other: &&DetailedStatus| other.replica.status.as_ref().is_ok_and(|it| it.height.0 > 0);
+    let has_blocks = |other: &&ReplicaStatus| other.status.as_ref().is_ok_and(|it| it.height.0 > 0);
     let others = rows.iter().copied().filter(has_blocks);
     let advice = match others.clone().filter_map(first_block).min().filter(|oldest| *oldest < first)
     {
@@ -106,8 +104,8 @@ fn gap(row: &DetailedStatus, rows: &[&DetailedStatus]) -> Option<Finding> {
     })
 }
 
-fn owner(row: &DetailedStatus, home: Option<&HomeStatus>, overview: &Overview) -> Option<Finding> {
-    let (id, version) = (row.replica.member.id, overview.configuration.version);
+fn owner(row: &ReplicaStatus, home: Option<&HomeStatus>, overview: &Overview) -> Option<Finding> {
+    let (id, version) = (row.member.id, overview.configuration.version);
     let ownership = overview.governance.ownerships.get(&id).cloned().unwrap_or_default();
     let naming = format!(
         "its operator runs `conclave-node consent {version} --owner FILE` with the right owner's join file"
@@ -133,8 +131,8 @@ fn owner(row: &DetailedStatus, home: Option<&HomeStatus>, overview: &Overview) -
     Some(Finding { severity: Severity::Notice, condition, problem, advice })
 }
 
-fn listening(row: &DetailedStatus, home: &HomeStatus, rows: &[&DetailedStatus]) -> Option<Finding> {
-    let address = &row.replica.member.address;
+fn listening(row: &ReplicaStatus, home: &HomeStatus, rows: &[&ReplicaStatus]) -> Option<Finding> {
+    let address = &row.member.address;
     let (severity, problem, advice) = if let Some(reason) = &home.cannot_listen {
         (
             Severity::Impaired,
@@ -148,9 +146,9 @@ fn listening(row: &DetailedStatus, home: &HomeStatus, rows: &[&DetailedStatus]) 
     } else {
         // Behind a router the two differ by design, so that is a fault only if peers do not get through.
         let disconnected = row.details.as_ref()?.disconnected.as_ref()?;
-        let dials_in_vain = |peer: &&DetailedStatus| {
-            let id = peer.replica.member.id;
-            peer.replica.status.is_ok() && id < row.replica.member.id && disconnected.contains(&id)
+        let dials_in_vain = |peer: &&ReplicaStatus| {
+            let id = peer.member.id;
+            peer.status.is_ok() && id < row.member.id && disconnected.contains(&id)
         };
         let given = home.listen_address.filter(|it| !serves(*it, address))?;
         (
@@ -166,7 +164,7 @@ fn listening(row: &DetailedStatus, home: &HomeStatus, rows: &[&DetailedStatus]) 
     Some(Finding { severity, condition: "address-differs", problem, advice: advice.into() })
 }
 
-fn ignored_files(row: &DetailedStatus, home: &HomeStatus) -> Option<Finding> {
+fn ignored_files(row: &ReplicaStatus, home: &HomeStatus) -> Option<Finding> {
     let files = words(&Vec::from_iter(home.ignored.iter().cloned()).join(", "));
     (!files.is_empty()).then(|| Finding {
         severity: Severity::Impaired,
@@ -177,8 +175,8 @@ fn ignored_files(row: &DetailedStatus, home: &HomeStatus) -> Option<Finding> {
     })
 }
 
-fn unfinished_rotation(row: &DetailedStatus, home: &HomeStatus) -> Option<Finding> {
-    let member = &row.replica.member;
+fn unfinished_rotation(row: &ReplicaStatus, home: &HomeStatus) -> Option<Finding> {
+    let member = &row.member;
     home.next_key.filter(|key| *key != member.key).map(|key| Finding {
         severity: Severity::Notice,
         condition: "rotation-waits",

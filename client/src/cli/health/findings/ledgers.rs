@@ -1,6 +1,6 @@
 //! Findings about the replicas' ledgers: whether they differ, or have differed.
 
-use conclave_client_lib::client::DetailedStatus;
+use conclave_client_lib::client::ReplicaStatus;
 use conclave_consensus::common::message::Checkpoint;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::applications::{Build, Version};
@@ -13,7 +13,7 @@ use super::{Cluster, Finding, Severity, names, words};
 const DIGITS: usize = 12;
 
 /// The replicas that report a checkpoint at one height, by its header and its state root.
-type Groups<'a> = BTreeMap<(Digest, Digest), Vec<&'a DetailedStatus>>;
+type Groups<'a> = BTreeMap<(Digest, Digest), Vec<&'a ReplicaStatus>>;
 
 /// Names the groups of replicas whose ledgers differ, each with its builds.
 pub(super) fn groups(cluster: &Cluster<'_>) -> Option<Finding> {
@@ -31,7 +31,7 @@ pub(super) fn groups(cluster: &Cluster<'_>) -> Option<Finding> {
     let differing = heights.into_iter().filter(|(_, groups)| groups.len() > 1);
     let (height, groups) = differing.max_by_key(|(height, groups)| (reporters(groups), *height))?;
     let mut groups = Vec::from_iter(groups);
-    groups.sort_by_key(|(_, rows)| rows.first().map(|row| row.replica.member.id));
+    groups.sort_by_key(|(_, rows)| rows.first().map(|row| row.member.id));
     let has_quorum = groups.iter().any(|(_, rows)| rows.len() >= cluster.sizes.quorum());
     let advice = if !cluster.faults().replicas_may_lie() {
         "Keep the data of all of them, and see \"A ledger differs from the certified state\" in docs/operate/incidents.md."
@@ -62,7 +62,7 @@ pub(super) fn replaced(cluster: &Cluster<'_>) -> Option<Finding> {
     })
 }
 
-fn describe((header, root): &(Digest, Digest), rows: &[&DetailedStatus]) -> String {
+fn describe((header, root): &(Digest, Digest), rows: &[&ReplicaStatus]) -> String {
     let builds = BTreeSet::from_iter(rows.iter().map(|row| build(row)));
     let builds = Vec::from_iter(builds).join(" or ");
     format!(
@@ -74,8 +74,8 @@ fn describe((header, root): &(Digest, Digest), rows: &[&DetailedStatus]) -> Stri
 }
 
 /// The release and the applications of a replica's program.
-fn build(row: &DetailedStatus) -> String {
-    let release = row.replica.status.as_ref().map_or("", |status| &status.version);
+fn build(row: &ReplicaStatus) -> String {
+    let release = row.status.as_ref().map_or("", |status| &status.version);
     let mut text = format!("release {release}");
     if let Some(details) = &row.details {
         for Version { application, number } in &details.applications {
@@ -100,7 +100,7 @@ mod tests {
     use conclave_consensus::common::types::Epoch;
 
     /// Replicas that report these heights, each with a state root of one repeated byte.
-    fn reporting(checkpoints: [&[(u64, u8)]; 4]) -> Vec<DetailedStatus> {
+    fn reporting(checkpoints: [&[(u64, u8)]; 4]) -> Vec<ReplicaStatus> {
         let mut rows = healthy(20);
         for (row, checkpoints) in rows.iter_mut().zip(checkpoints) {
             let checkpoint = |(height, byte): &(u64, u8)| Checkpoint {

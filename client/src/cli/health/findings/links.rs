@@ -1,6 +1,6 @@
 //! Findings about links that are too slow for the values that cross them, or too long.
 
-use conclave_client_lib::client::DetailedStatus;
+use conclave_client_lib::client::ReplicaStatus;
 use conclave_consensus::agreement::candidacy::{is_distant, quorum_ms};
 use conclave_consensus::agreement::engine::ReplicaRole;
 use conclave_consensus::clients::frames::client_wire::Transfer;
@@ -15,7 +15,7 @@ const MOVE_THE_LEAD: &str =
 
 /// Reports the replicas that have lately needed longer than the view-change timeout to send something to their peers.
 pub(super) fn slow(cluster: &Cluster<'_>) -> Option<Finding> {
-    let links = |row: &DetailedStatus| {
+    let links = |row: &ReplicaStatus| {
         let peers = row.details.as_ref()?.slow_transfers.keys().filter_map(|id| cluster.row(*id));
         let peers = Vec::from_iter(peers);
         (!peers.is_empty()).then(|| format!("from {} to {}", name(row), names(peers)))
@@ -62,11 +62,11 @@ pub(super) fn slow_leader(cluster: &Cluster<'_>) -> Option<Finding> {
 /// Reports a leader that more than f voters find distant. It yields by itself only if a whole quorum does, so one liar can prevent that.
 pub(super) fn far_leader(cluster: &Cluster<'_>) -> Option<Finding> {
     leaders(cluster).find_map(|leader| {
-        let distance = |row: &DetailedStatus| {
+        let distance = |row: &ReplicaStatus| {
             let times = &row.details.as_ref()?.shortest_round_trip_ms;
             let of_voters = times.iter().filter(|(id, _)| cluster.row(**id).is_some());
             let quorum_ms = quorum_ms(of_voters.map(|(_, it)| *it), cluster.sizes.quorum())?;
-            let leader_ms = *times.get(&leader.replica.member.id)?;
+            let leader_ms = *times.get(&leader.member.id)?;
             is_distant(leader_ms, quorum_ms).then_some((leader_ms, quorum_ms))
         };
         let mut distances = Vec::from_iter(cluster.rows.iter().filter_map(distance));
@@ -86,9 +86,9 @@ pub(super) fn far_leader(cluster: &Cluster<'_>) -> Option<Finding> {
 }
 
 /// The replicas that say that they lead.
-fn leaders<'a>(cluster: &Cluster<'a>) -> impl Iterator<Item = &'a DetailedStatus> {
+fn leaders<'a>(cluster: &Cluster<'a>) -> impl Iterator<Item = &'a ReplicaStatus> {
     cluster.rows.iter().filter(|row| {
-        row.replica.status.as_ref().is_ok_and(|status| {
+        row.status.as_ref().is_ok_and(|status| {
             [ReplicaRole::Primary, ReplicaRole::Leader].iter().any(|it| status.engine.has_role(*it))
         })
     })
@@ -127,7 +127,7 @@ fn learned_timeout_ms(cluster: &Cluster<'_>) -> Option<u64> {
 /// The longest that any replica has lately needed to reach a quorum, as advice. Both findings name it, so that they do not
 /// contradict each other.
 fn raise_timeout(cluster: &Cluster<'_>) -> Option<String> {
-    let needed_ms = |row: &DetailedStatus| {
+    let needed_ms = |row: &ReplicaStatus| {
         let slow = row
             .details
             .as_ref()?

@@ -1,6 +1,6 @@
 //! Findings about the machines that replicas run on: clocks, disks and kernels.
 
-use conclave_client_lib::client::DetailedStatus;
+use conclave_client_lib::client::ReplicaStatus;
 use conclave_config::date;
 use conclave_consensus::common::types::Timestamp;
 use conclave_crypto::transport_limits::REPLICA_SOCKET_BUFFER;
@@ -13,9 +13,9 @@ const CLOCK_MS: u64 = 2_000;
 
 /// Reports replicas whose clocks differ from those of others.
 pub(super) fn clocks(cluster: &Cluster<'_>) -> Vec<Finding> {
-    let finding = |row: &DetailedStatus| {
-        let id = row.replica.member.id;
-        let mut told: Vec<(i64, &DetailedStatus)> = Vec::new();
+    let finding = |row: &ReplicaStatus| {
+        let id = row.member.id;
+        let mut told: Vec<(i64, &ReplicaStatus)> = Vec::new();
         let mut compared = 0;
         for (other, _) in cluster.answers() {
             let ahead = other.details.as_ref().and_then(|it| it.clock_ahead_ms.get(&id).copied());
@@ -84,9 +84,9 @@ pub(super) fn disks(cluster: &Cluster<'_>) -> Option<Finding> {
 
 /// Reports followers that had less than they acknowledged to a leader.
 pub(super) fn lost_entries(cluster: &Cluster<'_>) -> Option<Finding> {
-    let is_reported = |row: &&DetailedStatus| {
+    let is_reported = |row: &&ReplicaStatus| {
         let details = cluster.rows.iter().filter_map(|other| other.details.as_ref());
-        let reports = details.filter(|it| it.lost_entries.contains(&row.replica.member.id));
+        let reports = details.filter(|it| it.lost_entries.contains(&row.member.id));
         reports.count() >= cluster.sizes.f_plus_one()
     };
     let reported: Vec<_> = cluster.rows.iter().filter(is_reported).collect();
@@ -104,7 +104,7 @@ pub(super) fn lost_entries(cluster: &Cluster<'_>) -> Option<Finding> {
 /// Reports replicas whose kernels give sockets too small buffers.
 pub(super) fn socket_buffers(cluster: &Cluster<'_>) -> Option<Finding> {
     let small = |row| {
-        let row: &DetailedStatus = row;
+        let row: &ReplicaStatus = row;
         Some((row.details.as_ref()?.small_socket_buffers?, row))
     };
     let small: Vec<_> = cluster.rows.iter().filter_map(small).collect();

@@ -13,7 +13,7 @@ mod machines;
 mod unfinished;
 mod writes;
 
-use conclave_client_lib::client::DetailedStatus;
+use conclave_client_lib::client::ReplicaStatus;
 use conclave_config::Algorithm;
 use conclave_consensus::agreement::engine::Reason;
 use conclave_consensus::clients::frames::client_wire::{NodeStatus, StatusDetails};
@@ -43,9 +43,9 @@ const REASONS_MAX: usize = 3;
 /// A cluster, as its replicas report it.
 pub(crate) struct Cluster<'a> {
     /// A row for each replica.
-    pub rows: &'a [DetailedStatus],
+    pub rows: &'a [ReplicaStatus],
     /// A row for each learner and observer, if they were asked.
-    pub learners: &'a [DetailedStatus],
+    pub learners: &'a [ReplicaStatus],
     /// The number of replicas and the quorums that follow from it.
     pub sizes: Quorums,
     /// The protocol of agreement.
@@ -149,18 +149,18 @@ pub(crate) fn examine(cluster: &Cluster<'_>) -> Diagnosis {
 }
 
 /// A replica's name for people, such as `acme (0)`.
-fn name(row: &DetailedStatus) -> String {
-    let member = &row.replica.member;
+fn name(row: &ReplicaStatus) -> String {
+    let member = &row.member;
     format!("{} ({})", member.organization, member.id)
 }
 
-pub(crate) fn names<'a>(rows: impl IntoIterator<Item = &'a DetailedStatus>) -> String {
+pub(crate) fn names<'a>(rows: impl IntoIterator<Item = &'a ReplicaStatus>) -> String {
     rows.into_iter().map(name).collect::<Vec<_>>().join(", ")
 }
 
 /// The names of replicas that do not answer, each run of the same reason followed by it.
-fn names_and_reasons(rows: &[&DetailedStatus]) -> String {
-    let reason = |row: &DetailedStatus| row.replica.status.as_ref().err().map(|it| words(it));
+fn names_and_reasons(rows: &[&ReplicaStatus]) -> String {
+    let reason = |row: &ReplicaStatus| row.status.as_ref().err().map(|it| words(it));
     let runs = rows.chunk_by(|one, next| reason(one) == reason(next)).enumerate();
     let runs = runs.map(|(index, run)| match reason(run[0]).filter(|_| index < REASONS_MAX) {
         Some(reason) => format!("{} ({reason})", names(run.iter().copied())),
@@ -170,9 +170,8 @@ fn names_and_reasons(rows: &[&DetailedStatus]) -> String {
 }
 
 /// Today's addresses at which these replicas serve clients.
-fn client_addresses(rows: &[&DetailedStatus]) -> String {
-    let addresses: Vec<_> =
-        rows.iter().map(|row| row.replica.member.client_address.as_str()).collect();
+fn client_addresses(rows: &[&ReplicaStatus]) -> String {
+    let addresses: Vec<_> = rows.iter().map(|row| row.member.client_address.as_str()).collect();
     format!(
         "{} (UDP, unless [addresses] in client.toml says otherwise)",
         words(&addresses.join(", "))
@@ -185,13 +184,13 @@ fn words(text: &str) -> String {
 }
 
 /// The rows of the replicas that have replied.
-fn with_status(rows: &[DetailedStatus]) -> impl Iterator<Item = (&DetailedStatus, &NodeStatus)> {
-    rows.iter().filter_map(|row| Some((row, &**row.replica.status.as_ref().ok()?)))
+fn with_status(rows: &[ReplicaStatus]) -> impl Iterator<Item = (&ReplicaStatus, &NodeStatus)> {
+    rows.iter().filter_map(|row| Some((row, &**row.status.as_ref().ok()?)))
 }
 
 impl<'a> Cluster<'a> {
     /// The cluster of this genesis, as its present voters report it now.
-    pub(crate) fn now(genesis: &Genesis, rows: &'a [DetailedStatus]) -> Self {
+    pub(crate) fn now(genesis: &Genesis, rows: &'a [ReplicaStatus]) -> Self {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         Self {
             rows,
@@ -203,12 +202,12 @@ impl<'a> Cluster<'a> {
         }
     }
 
-    fn answers(&self) -> impl Iterator<Item = (&'a DetailedStatus, &'a NodeStatus)> {
+    fn answers(&self) -> impl Iterator<Item = (&'a ReplicaStatus, &'a NodeStatus)> {
         with_status(self.rows)
     }
 
     /// The details of all voters, learners and observers that have sent them.
-    fn details(&self) -> impl Iterator<Item = (&'a DetailedStatus, &'a StatusDetails)> + Clone {
+    fn details(&self) -> impl Iterator<Item = (&'a ReplicaStatus, &'a StatusDetails)> + Clone {
         self.rows.iter().chain(self.learners).filter_map(|row| Some((row, row.details.as_ref()?)))
     }
 
@@ -219,13 +218,13 @@ impl<'a> Cluster<'a> {
     }
 
     /// The replicas that neither answer nor refuse this client.
-    fn silent(&self) -> Vec<&'a DetailedStatus> {
-        let failed = self.rows.iter().filter(|row| row.replica.status.is_err());
+    fn silent(&self) -> Vec<&'a ReplicaStatus> {
+        let failed = self.rows.iter().filter(|row| row.status.is_err());
         failed.filter(|row| !row.mismatched && !row.is_full).collect()
     }
 
     /// The replicas that have no connection left for this client.
-    fn full(&self) -> Vec<&'a DetailedStatus> {
+    fn full(&self) -> Vec<&'a ReplicaStatus> {
         self.rows.iter().filter(|row| row.is_full).collect()
     }
 
@@ -243,8 +242,8 @@ impl<'a> Cluster<'a> {
             && !self.connectivity().has_quorum_out_of_reach()
     }
 
-    fn row(&self, id: ReplicaId) -> Option<&'a DetailedStatus> {
-        self.rows.iter().find(|row| row.replica.member.id == id)
+    fn row(&self, id: ReplicaId) -> Option<&'a ReplicaStatus> {
+        self.rows.iter().find(|row| row.member.id == id)
     }
 
     fn faults(&self) -> Faults {
@@ -326,8 +325,8 @@ fn mismatched(cluster: &Cluster<'_>) -> Vec<Finding> {
         return Vec::new();
     }
     let connectivity = cluster.connectivity();
-    let finding = |row: &DetailedStatus| {
-        let reason = words(row.replica.status.as_ref().err()?);
+    let finding = |row: &ReplicaStatus| {
+        let reason = words(row.status.as_ref().err()?);
         // Replicas connect only to peers with the right key and genesis.
         let (problem, advice) = if connectivity.is_reached_by_others(row) {
             (
@@ -351,7 +350,7 @@ fn mismatched(cluster: &Cluster<'_>) -> Vec<Finding> {
 /// Reports replicas that answer but cast no votes, with the reason that each gives. Disputed replicas are left out if
 /// a finding names the groups of ledgers.
 fn not_voting(cluster: &Cluster<'_>, has_groups: bool) -> Vec<Finding> {
-    let reason = |row: &DetailedStatus, status: &NodeStatus| {
+    let reason = |row: &ReplicaStatus, status: &NodeStatus| {
         let told = row.details.as_ref().and_then(|details| details.not_ready.as_deref());
         match told {
             Some(reason) => Some(words(reason)),
@@ -359,7 +358,7 @@ fn not_voting(cluster: &Cluster<'_>, has_groups: bool) -> Vec<Finding> {
             None => Some(format!("it is {}", words(&status.engine.role))),
         }
     };
-    let finding = |(row, status): (&DetailedStatus, &NodeStatus)| {
+    let finding = |(row, status): (&ReplicaStatus, &NodeStatus)| {
         Some(Finding {
             severity: Severity::Impaired,
             condition: "replica-not-ready",
@@ -376,7 +375,7 @@ fn not_voting(cluster: &Cluster<'_>, has_groups: bool) -> Vec<Finding> {
 /// Reports replicas whose ledgers are far behind.
 fn behind(cluster: &Cluster<'_>) -> Vec<Finding> {
     let height = cluster.height();
-    let finding = |(row, status): (&DetailedStatus, &NodeStatus)| {
+    let finding = |(row, status): (&ReplicaStatus, &NodeStatus)| {
         let blocks = height.saturating_sub(status.height.0);
         if blocks > 0 && is_stranded(cluster, row, status.height) {
             return Some(Finding {
@@ -397,7 +396,7 @@ fn behind(cluster: &Cluster<'_>) -> Vec<Finding> {
 }
 
 /// Whether this replica takes no state from its peers, and none that is ahead of it has the next block.
-fn is_stranded(cluster: &Cluster<'_>, row: &DetailedStatus, height: Sequence) -> bool {
+fn is_stranded(cluster: &Cluster<'_>, row: &ReplicaStatus, height: Sequence) -> bool {
     let lacks_next =
         |details: &StatusDetails| details.floor.max(details.first_block) > Some(height.next());
     let mut ahead = cluster.answers().filter(|(_, status)| status.height > height);
@@ -407,12 +406,12 @@ fn is_stranded(cluster: &Cluster<'_>, row: &DetailedStatus, height: Sequence) ->
 
 /// Reports replicas that answer this client but have no connection with others that do.
 fn partly_connected(cluster: &Cluster<'_>) -> Vec<Finding> {
-    let running: BTreeSet<_> = cluster.answers().map(|(row, _)| row.replica.member.id).collect();
+    let running: BTreeSet<_> = cluster.answers().map(|(row, _)| row.member.id).collect();
     // For each replica, those with which it has no connection. Each pair is listed on both sides.
     let mut cut: BTreeMap<ReplicaId, BTreeSet<ReplicaId>> = BTreeMap::new();
     let mut problems = Vec::new();
     for (row, _) in cluster.answers() {
-        let id = row.replica.member.id;
+        let id = row.member.id;
         let disconnected = row.details.iter().flat_map(|it| it.disconnected.iter().flatten());
         for peer in disconnected.filter(|peer| **peer != id && running.contains(peer)) {
             cut.entry(id).or_default().insert(*peer);
@@ -446,11 +445,11 @@ fn partly_connected(cluster: &Cluster<'_>) -> Vec<Finding> {
 
 /// Reports members against which others hold evidence.
 fn accused(cluster: &Cluster<'_>) -> Vec<Finding> {
-    let mut holders: BTreeMap<_, Vec<&DetailedStatus>> = BTreeMap::new();
+    let mut holders: BTreeMap<_, Vec<&ReplicaStatus>> = BTreeMap::new();
     for (row, status) in cluster.answers().chain(with_status(cluster.learners)) {
         for accusation in &status.accusations {
             let held = holders.entry(accusation.culprit).or_default();
-            if !held.iter().any(|known| known.replica.member.id == row.replica.member.id) {
+            if !held.iter().any(|known| known.member.id == row.member.id) {
                 held.push(row);
             }
         }
@@ -473,7 +472,7 @@ fn accused(cluster: &Cluster<'_>) -> Vec<Finding> {
 /// Reports that f+1 replicas wanted to leave a view, or gave up a round, within the last minute.
 fn unsettled(cluster: &Cluster<'_>) -> Option<Finding> {
     let wish = |(row, _)| {
-        let row: &DetailedStatus = row;
+        let row: &ReplicaStatus = row;
         let last = row.details.as_ref()?.last_suspicion.as_ref()?;
         // A lost journal has its own finding, and says nothing about speed.
         let is_explained = [Reason::PrimaryRejoining, Reason::RejoinOverdue]
@@ -532,7 +531,7 @@ fn uncertified(cluster: &Cluster<'_>) -> Option<Finding> {
 
 /// Reports that the replicas run different releases.
 fn versions(cluster: &Cluster<'_>) -> Option<Finding> {
-    let mut releases: BTreeMap<String, Vec<&DetailedStatus>> = BTreeMap::new();
+    let mut releases: BTreeMap<String, Vec<&ReplicaStatus>> = BTreeMap::new();
     for (row, status) in cluster.answers() {
         releases.entry(words(&status.version)).or_default().push(row);
     }
@@ -561,7 +560,7 @@ pub(crate) mod tests {
     use conclave_consensus::common::types::{Epoch, ReplicaId, View};
 
     /// Four replicas that work together.
-    pub(in crate::cli) fn healthy(height: u64) -> Vec<DetailedStatus> {
+    pub(in crate::cli) fn healthy(height: u64) -> Vec<ReplicaStatus> {
         let mut rows: Vec<_> = (0..4).map(|id| row(id, Some(height))).collect();
         for row in &mut rows {
             (said(row).peers_up, said(row).engine.stable) = (3, Sequence(height));
@@ -569,8 +568,8 @@ pub(crate) mod tests {
         rows
     }
 
-    pub(crate) fn said(row: &mut DetailedStatus) -> &mut NodeStatus {
-        row.replica.status.as_mut().expect("the replica answers")
+    pub(crate) fn said(row: &mut ReplicaStatus) -> &mut NodeStatus {
+        row.status.as_mut().expect("the replica answers")
     }
 
     pub(in crate::cli) fn details(json: &str) -> Option<StatusDetails> {
@@ -578,7 +577,7 @@ pub(crate) mod tests {
     }
 
     /// The conditions found, the worst first, and the text of all findings.
-    pub(crate) fn found(rows: &[DetailedStatus]) -> (Vec<&'static str>, String) {
+    pub(crate) fn found(rows: &[ReplicaStatus]) -> (Vec<&'static str>, String) {
         let sizes = Faults::Byzantine.of(rows.len());
         let protocol = Algorithm::Pbft;
         let cluster =
@@ -617,9 +616,7 @@ pub(crate) mod tests {
     fn an_unreachable_replica_is_reported_with_the_warning_that_no_other_may_fail() {
         let mut rows = healthy(1000);
         rows[2] = row(2, None);
-        rows.iter_mut()
-            .filter(|row| row.replica.status.is_ok())
-            .for_each(|row| said(row).peers_up = 2);
+        rows.iter_mut().filter(|row| row.status.is_ok()).for_each(|row| said(row).peers_up = 2);
         let (conditions, text) = found(&rows);
         assert_eq!(conditions, ["replica-unreachable"]);
         assert!(text.contains("acme (2)") && text.contains("no other may fail"), "{text}");
@@ -689,7 +686,7 @@ pub(crate) mod tests {
     fn a_replica_of_another_cluster_is_told_from_one_that_is_silent() {
         let mut rows = healthy(1000);
         rows[2] = row(2, None);
-        (rows[2].replica.status, rows[2].mismatched) = (Err("it has another key".into()), true);
+        (rows[2].status, rows[2].mismatched) = (Err("it has another key".into()), true);
         assert!(found(&rows).1.contains("[addresses] in client.toml"), "the others reach it");
         [0, 1, 3].into_iter().for_each(|id| said(&mut rows[id]).peers_up = 2);
         let (conditions, text) = found(&rows);
@@ -700,7 +697,7 @@ pub(crate) mod tests {
         );
         // If most replicas do not fit the client, the client itself is reported.
         for row in &mut rows {
-            (row.replica.status, row.mismatched) = (Err("it knows no such client".into()), true);
+            (row.status, row.mismatched) = (Err("it knows no such client".into()), true);
         }
         let (conditions, text) = found(&rows);
         assert_eq!(conditions, ["client-refused"]);
@@ -729,7 +726,7 @@ pub(crate) mod tests {
         said(&mut rows[3]).height = Sequence(900);
         rows[3].details.get_or_insert_default().independent = true;
         let is_stranded =
-            |rows: &[DetailedStatus]| found(rows).0.contains(&"independent-replica-stranded");
+            |rows: &[ReplicaStatus]| found(rows).0.contains(&"independent-replica-stranded");
         for (id, floor) in [(0, 950), (1, 950), (2, 901)] {
             rows[id].details.get_or_insert_default().floor = Some(Sequence(floor));
         }

@@ -5,9 +5,7 @@ use super::{Cluster, Finding, Severity, names};
 /// Reports replicas that do not reply, and without whose consent the cluster has switched.
 pub(super) fn left_behind(cluster: &Cluster<'_>) -> Option<Finding> {
     let mut left = cluster.silent();
-    left.retain(|row| {
-        cluster.reported(|it| it.left_behind.get(&row.replica.member.id).copied()).is_some()
-    });
+    left.retain(|row| cluster.reported(|it| it.left_behind.get(&row.member.id).copied()).is_some());
     let version = cluster.reported(|it| it.cluster_version).filter(|_| !left.is_empty())?;
     Some(Finding {
         severity: Severity::Impaired,

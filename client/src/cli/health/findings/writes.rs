@@ -1,6 +1,6 @@
 //! Finds out whether the cluster takes writes, and if not, what keeps it from that.
 
-use conclave_client_lib::client::DetailedStatus;
+use conclave_client_lib::client::ReplicaStatus;
 use conclave_consensus::agreement::engine::ReplicaRole;
 use conclave_consensus::clients::frames::client_wire::NodeStatus;
 
@@ -40,7 +40,7 @@ pub(super) fn obstacle(cluster: &Cluster<'_>) -> Option<Obstacle> {
     Some(new(false, Severity::Impaired, "too-few-ready", problem, ""))
 }
 
-fn is_ready(row: &DetailedStatus, status: &NodeStatus) -> bool {
+fn is_ready(row: &ReplicaStatus, status: &NodeStatus) -> bool {
     status.engine.normal
         && !status.engine.has_role(ReplicaRole::Candidate)
         && row.details.as_ref().is_none_or(|it| it.not_ready.is_none())
@@ -59,7 +59,7 @@ fn too_few_answer(cluster: &Cluster<'_>) -> Obstacle {
     let unreachable = |is_certain, condition, problem, advice: &str| {
         new(is_certain, Severity::Unreachable, condition, problem, advice)
     };
-    if let Some(Err(reason)) = refusing.first().map(|row| &row.replica.status)
+    if let Some(Err(reason)) = refusing.first().map(|row| &row.status)
         && cluster.refuses_this_client()
     {
         let problem = format!(
@@ -154,7 +154,7 @@ mod tests {
 
     /// `n` replicas, of which the first `dead` do not run, and of which those pairs are not connected for which `cut` holds
     /// in either order.
-    fn cluster(n: u16, dead: u16, cut: impl Fn(u16, u16) -> bool) -> Vec<DetailedStatus> {
+    fn cluster(n: u16, dead: u16, cut: impl Fn(u16, u16) -> bool) -> Vec<ReplicaStatus> {
         let replica = |id| {
             let mut row = row(id, (id >= dead).then_some(128));
             if id >= dead {
@@ -169,7 +169,7 @@ mod tests {
         (0..n).map(replica).collect()
     }
 
-    fn told(protocol: Algorithm, rows: &[DetailedStatus]) -> (Option<bool>, String) {
+    fn told(protocol: Algorithm, rows: &[ReplicaStatus]) -> (Option<bool>, String) {
         let faults = Faults::tolerated_by(protocol.name());
         let (sizes, window) = (faults.of(rows.len()), faults.replicas_may_lie().then_some(256));
         let diagnosis =
@@ -240,7 +240,7 @@ mod tests {
         assert!(text.starts_with("The cluster probably takes"), "{text}");
         assert!(text.contains("cannot use its address for acme (1)"), "{text}");
         let mut rows: Vec<_> = (0..3).map(|id| row(id, None)).collect();
-        rows[2].replica.status = Err("host:2 is not found".into());
+        rows[2].status = Err("host:2 is not found".into());
         let (takes_writes, text) = told(Algorithm::Raft, &rows);
         assert!(
             takes_writes.is_none() && text.starts_with("Nothing can be written from"),
@@ -262,7 +262,7 @@ mod tests {
         for (full, takes_writes) in [(1, Some(true)), (4, None)] {
             let mut rows = cluster(4, 0, |_, _| false);
             for row in &mut rows[..full] {
-                row.replica.status = Err("this key has 256 connections already".into());
+                row.status = Err("this key has 256 connections already".into());
                 (row.details, row.is_full) = (None, true);
             }
             let (found, text) = told(Algorithm::Pbft, &rows);
@@ -274,7 +274,7 @@ mod tests {
     #[test]
     fn a_replica_with_another_genesis_beside_a_dead_one_is_not_blamed_on_the_client() {
         let mut rows = cluster(4, 2, |_, _| false);
-        (rows[1].replica.status, rows[1].mismatched) = (Err("another cluster".into()), true);
+        (rows[1].status, rows[1].mismatched) = (Err("another cluster".into()), true);
         let (takes_writes, text) = told(Algorithm::Pbft, &rows);
         assert_eq!(takes_writes, Some(false));
         assert!(text.contains("no reply from acme (0)"), "{text}");
