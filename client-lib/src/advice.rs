@@ -10,7 +10,7 @@ use std::time::Instant;
 use crate::applications::{ApplicationError, Replied, input_of, reason_with};
 use crate::client::Client;
 use crate::error::ClientError;
-use crate::governing::GovernError;
+use crate::governance::GovernError;
 
 impl Client {
     /// Reads the deployments of an application, oldest first. They are recorded from cluster version 3 on.

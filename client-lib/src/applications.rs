@@ -34,7 +34,7 @@ use std::time::{Duration, Instant};
 use crate::client::Client;
 use crate::clock::now;
 use crate::error::ClientError;
-use crate::governing::GovernError;
+use crate::governance::GovernError;
 use crate::text::printable;
 
 /// The pause after a block was too busy for a call. It doubles, so that the calls of an organization that asks for too

@@ -12,7 +12,7 @@ use std::time::Instant;
 
 use crate::client::Client;
 use crate::error::ClientError;
-use crate::governing::{GovernError, Governed, needs_version};
+use crate::governance::{GovernError, Governed, needs_version};
 
 impl Client {
     /// Registers a client that may call only its applications. An admin that is limited itself grants only its own.

@@ -7,7 +7,7 @@ use conclave_consensus::execution::governance::{ClientRow, Operation, Overview, 
 
 use crate::client::Client;
 use crate::error::ClientError;
-use crate::governing::GovernError;
+use crate::governance::GovernError;
 
 /// Whether such a client may write only a part of its organization's keys. Its calls would still act for the whole organization.
 #[must_use]

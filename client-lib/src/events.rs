@@ -34,7 +34,7 @@ use std::time::{Duration, Instant};
 use crate::call_failure::CallFailure;
 use crate::client::Client;
 use crate::error::{ClientError, ErrorKind};
-use crate::governing::GovernError;
+use crate::governance::GovernError;
 use crate::text::shown;
 use crate::watch::{WatchError, Watcher};
 

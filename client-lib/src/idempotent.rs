@@ -13,7 +13,7 @@ use crate::browse::{BrowseError, Browser, Mark};
 use crate::client::Client;
 use crate::dry_run::Inquired;
 use crate::error::ClientError;
-use crate::governing::GovernError;
+use crate::governance::GovernError;
 
 /// The most characters of an idempotency key.
 const KEY_CHARACTERS_MAX: usize = 255;

@@ -10,7 +10,7 @@ use tokio::time::timeout_at;
 
 use crate::client::Client;
 use crate::error::ClientError;
-use crate::governing::{GovernError, Governed};
+use crate::governance::{GovernError, Governed};
 
 /// For so long after its start, a client waits for missing announcements before it reads instead.
 pub(crate) const ANNOUNCEMENT_TIME: Duration = Duration::from_secs(1);

@@ -12,11 +12,12 @@ use conclave_consensus::execution::kv::call::{
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
-use crate::calls::{CallFailure, Called};
+use crate::call_failure::CallFailure;
 use crate::client::Client;
 use crate::driver::{Command, PageRead};
 use crate::error::ClientError;
 use crate::range_counts::Counted;
+use crate::store::Called;
 
 /// The maximum number of attempts at a read of the current revision, which starts over if compaction overtakes it.
 const STARTS_MAX: usize = 8;

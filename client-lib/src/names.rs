@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::client::Client;
 use crate::error::ClientError;
-use crate::governing::GovernError;
+use crate::governance::GovernError;
 
 impl Client {
     /// The present names of those of these clients that have one. Call it after another request, from which this client

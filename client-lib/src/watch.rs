@@ -18,7 +18,7 @@ use std::time::Instant;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 
-use crate::calls::CallFailure;
+use crate::call_failure::CallFailure;
 use crate::client::Client;
 use crate::driver::{Queued, WatchCommand};
 use crate::error::ClientError;

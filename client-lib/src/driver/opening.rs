@@ -8,7 +8,7 @@ use tracing::{debug, warn};
 
 use super::{Driver, OrderCaller};
 use crate::error::ClientError;
-use crate::home::{SessionFile, Turn};
+use crate::session_file::{SessionFile, Turn};
 
 /// The first wait between two attempts to open a session while other processes hold all session files of the home, or the
 /// turn. It grows with the time waited, so that a crowd leaves the processor to the one that has the turn.

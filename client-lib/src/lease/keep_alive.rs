@@ -7,7 +7,7 @@ use tokio::task::JoinHandle;
 
 use super::Lease;
 use super::clock::sleep_while;
-use crate::calls::CallFailure;
+use crate::call_failure::CallFailure;
 use crate::client::Client;
 use crate::error::ClientError;
 

@@ -29,10 +29,11 @@ use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 use tokio::time::MissedTickBehavior;
 
-use crate::calls::{CallFailure, Called};
+use crate::call_failure::CallFailure;
 use crate::client::Client;
 use crate::driver::{Command, Survey};
 use crate::error::{ClientError, unreachable_advice};
+use crate::store::Called;
 
 pub use keep_alive::{KeepAlive, LeaseLost};
 

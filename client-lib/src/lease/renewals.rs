@@ -16,12 +16,13 @@ use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
 use super::{Lease, clock, mismatch};
-use crate::calls::{CallFailure, Called};
+use crate::call_failure::CallFailure;
 use crate::client::Client;
 use crate::driver::{Command, OrderCaller};
 use crate::error::ClientError;
 use crate::gathering::Collector;
 use crate::renewal::WaitingRenewal;
+use crate::store::Called;
 
 /// The time for which renewals gather after a call has left.
 const GATHERING: Duration = Duration::from_millis(100);

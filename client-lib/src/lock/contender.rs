@@ -14,10 +14,11 @@ use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
 use super::LockError;
-use crate::calls::{CallFailure, Called};
+use crate::call_failure::CallFailure;
 use crate::client::Client;
 use crate::error::ClientError;
 use crate::lease::{KeepAlive, LeaseLost};
+use crate::store::Called;
 use crate::watch::WatchError;
 
 /// How often a call is made to get a receipt that proves the token. A reply lacks its attestations only if most members

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::contender::{retrying, until_changed};
 use super::{Lock, LockError};
-use crate::calls::CallFailure;
+use crate::call_failure::CallFailure;
 use crate::client::Client;
 
 /// The leadership of an election, which this process has won. Dropping it resigns in the background.

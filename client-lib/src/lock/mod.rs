@@ -12,7 +12,7 @@ use conclave_consensus::execution::kv::call::{
 };
 use std::time::Duration;
 
-use crate::calls::CallFailure;
+use crate::call_failure::CallFailure;
 use crate::client::Client;
 use crate::lease::LeaseLost;
 #[doc(hidden)]

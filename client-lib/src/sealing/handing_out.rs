@@ -20,7 +20,7 @@ use std::time::Instant;
 
 use crate::client::Client;
 use crate::error::ClientError;
-use crate::governing::GovernError;
+use crate::governance::GovernError;
 
 /// The result of [`Client::hand_out`].
 #[derive(Debug)]

@@ -14,7 +14,7 @@ use std::time::Instant;
 
 use crate::client::Client;
 use crate::error::ClientError;
-use crate::governing::GovernError;
+use crate::governance::GovernError;
 use crate::screening::check_unopened;
 
 /// The most envelopes that an error names.

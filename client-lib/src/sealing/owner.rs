@@ -16,7 +16,7 @@ use std::time::Instant;
 
 use crate::client::Client;
 use crate::error::ClientError;
-use crate::governing::{GovernError, needs_version};
+use crate::governance::{GovernError, needs_version};
 
 /// A change of who can read a prefix.
 #[derive(Clone, Debug)]

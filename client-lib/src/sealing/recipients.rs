@@ -13,7 +13,7 @@ use std::time::Instant;
 use super::owner::require_done;
 use crate::client::Client;
 use crate::error::ClientError;
-use crate::governing::{GovernError, needs_version};
+use crate::governance::{GovernError, needs_version};
 
 impl Client {
     /// The public encryption key of this owner's organization, for those who seal a prefix. With `next`, the organization gets

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use crate::client::Client;
 use crate::error::ClientError;
-use crate::governing::{GovernError, Governed};
+use crate::governance::{GovernError, Governed};
 use crate::screening::{Declaration, Samples};
 
 /// How often a client asks replicas that lag or disagree, and its pause in between.

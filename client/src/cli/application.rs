@@ -3,7 +3,7 @@
 use clap::Args;
 use conclave_client_lib::applications::{ApplicationError, Replied};
 use conclave_client_lib::client::Client;
-use conclave_client_lib::for_cli::check_idempotency_key;
+use conclave_client_lib::internal::check_idempotency_key;
 use conclave_client_lib::secret_fields::Demand;
 use conclave_client_lib::text::{printable, shown};
 use conclave_config::ExitCode;

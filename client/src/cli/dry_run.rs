@@ -2,7 +2,7 @@
 
 use conclave_client_lib::applications::{DryRun, reason_with};
 use conclave_client_lib::client::Client;
-use conclave_client_lib::for_cli::input_of;
+use conclave_client_lib::internal::input_of;
 use conclave_client_lib::text::{insert_bytes, one_line};
 use conclave_config::ExitCode;
 use conclave_consensus::clients::events::{emitted_json, one_line_of_json};

@@ -3,7 +3,7 @@
 use conclave_client_lib::applications::ApplicationError;
 use conclave_client_lib::client::Client;
 use conclave_client_lib::error::ClientError;
-use conclave_client_lib::for_cli::Signing;
+use conclave_client_lib::internal::Signing;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! The transactions of a load.
 
 use clap::{Args, ValueEnum};
-use conclave_client_lib::for_cli::random_value;
+use conclave_client_lib::internal::random_value;
 use conclave_consensus::execution::kv::{Operation, Transaction};
 use rand::{Rng as _, RngExt as _};
 use serde::{Deserialize, Serialize};

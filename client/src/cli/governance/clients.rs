@@ -3,7 +3,7 @@
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use clap::{Args, Subcommand};
 use conclave_client_lib::client::Client;
-use conclave_client_lib::for_cli::is_confined;
+use conclave_client_lib::internal::is_confined;
 use conclave_client_lib::text::{insert_bytes, shown};
 use conclave_config::ExitCode;
 use conclave_config::genesis::join_file;

@@ -1,7 +1,7 @@
 //! `conclave propose`.
 
 use clap::{Args, Subcommand};
-use conclave_client_lib::for_cli::check_unopened;
+use conclave_client_lib::internal::check_unopened;
 use conclave_config::ExitCode;
 use conclave_config::genesis::join_file;
 use conclave_config::genesis::settings::parse_limit;

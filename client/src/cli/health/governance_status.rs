@@ -2,7 +2,7 @@
 //! proposals, pending changes and owner notices.
 
 use conclave_client_lib::client::{Client, ReplicaStatus};
-use conclave_client_lib::for_cli::version_3_height;
+use conclave_client_lib::internal::version_3_height;
 use conclave_config::date;
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::common::quorum::Quorums;

@@ -2,7 +2,7 @@
 
 use super::findings::{Finding, Severity, names};
 use conclave_client_lib::client::{Client, ReplicaStatus};
-use conclave_client_lib::for_cli::{former_own_replicas, why_no_own_replica_votes};
+use conclave_client_lib::internal::{former_own_replicas, why_no_own_replica_votes};
 use serde_json::{Value, json};
 
 /// The protection of one home.

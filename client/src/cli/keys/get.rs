@@ -3,10 +3,10 @@
 mod past;
 
 use clap::{Args, ValueEnum};
-use conclave_client_lib::calls::CallFailure;
 use conclave_client_lib::client::Client;
 use conclave_client_lib::script::range_end;
 use conclave_client_lib::sealing::Protection;
+use conclave_client_lib::store::CallFailure;
 use conclave_client_lib::text::one_line;
 use conclave_config::ExitCode;
 use conclave_config::program::streams::is_standard_output;

@@ -3,7 +3,7 @@
 //!
 //! Its standard input brings the [`deadlines`](super::deadlines), and before them the command's id in the same form.
 
-use conclave_client_lib::for_cli::{since_boot, sleep_while};
+use conclave_client_lib::internal::{since_boot, sleep_while};
 use conclave_system::process::start_group;
 use conclave_system::signals::{Hangups, Interrupts};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};

@@ -5,7 +5,7 @@
 //! takes its reports, each a little-endian number of 4 bytes: first 0 once the command runs, or the number of the error that
 //! prevented it; then the command's wait status.
 
-use conclave_client_lib::for_cli::{since_boot, sleep_while};
+use conclave_client_lib::internal::{since_boot, sleep_while};
 use conclave_system::process::adopt_orphans;
 use rustix::io::Errno;
 use rustix::process::{Pid, WaitOptions, setpgid, wait};

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use conclave_application::host::is_valid_name;
 use conclave_client_lib::applications::{ApplicationError, Replied, reason};
 use conclave_client_lib::client::Client;
-use conclave_client_lib::for_cli::{check_idempotency_key, input_of};
+use conclave_client_lib::internal::{check_idempotency_key, input_of};
 use conclave_client_lib::text::shown;
 use conclave_client_lib::{ClientError, GovernError};
 use conclave_consensus::execution::applications::{Failure, Kind};

@@ -3,7 +3,7 @@
 use conclave_client_lib::browse::{BlockRequest, Browser};
 use conclave_client_lib::client::Client;
 use conclave_client_lib::events::EventRecord;
-use conclave_client_lib::for_cli::input_of;
+use conclave_client_lib::internal::input_of;
 use conclave_client_lib::text::printable_start;
 use conclave_consensus::clients::sealing::inputs::envelopes_in;
 use conclave_consensus::common::message::RequestBody;
