@@ -29,12 +29,14 @@ use conclave_consensus::execution::governance::{Deployments, Operation, Reply};
 use conclave_consensus::execution::kv;
 use conclave_consensus::execution::sessions::RequestPosition;
 use serde::de::IgnoredAny;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::client::Client;
 use crate::clock::now;
 use crate::error::ClientError;
 use crate::governance::GovernError;
+use crate::screening::Wrap;
 use crate::text::printable;
 
 /// The pause after a block was too busy for a call. It doubles, so that the calls of an organization that asks for too
@@ -124,6 +126,17 @@ impl Client {
         json: &str,
     ) -> Result<Replied<String>, ApplicationError> {
         self.invoke(Request { kind: Kind::Query, application, json }).await
+    }
+
+    /// The same client, which encrypts these fields of every call, query and dry run. It fails if an input lacks one of them. Its
+    /// readers are [named](Self::with_sealed_for) by `wrap`.
+    ///
+    /// Each attempt makes other envelopes, but [`Self::call_json_once`] still recognizes a call that it repeats.
+    #[must_use]
+    pub fn with_wrap(self, wrap: Wrap) -> Self {
+        let mut client = self.with_sealed_for(&wrap.readers);
+        client.policy.wrap = Some(Arc::new(wrap));
+        client
     }
 
     /// Reads the cluster's applications, as [`Self::inquire`] does.

@@ -4,31 +4,14 @@ use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::common::types::ClientId;
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::governance::CLIENTS_PER_PAGE;
-use conclave_consensus::execution::governance::extended::{
-    Denial, LimitedClient, Operation, Reply,
-};
+use conclave_consensus::execution::governance::extended::{Denial, Operation, Reply};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use crate::client::Client;
 use crate::error::ClientError;
-use crate::governance::{GovernError, Governed, needs_version};
 
 impl Client {
-    /// Registers a client that may call only its applications. An admin that is limited itself grants only its own.
-    ///
-    /// # Errors
-    /// As [`Self::govern`], and before cluster version 5.
-    pub async fn add_limited_client(&self, client: LimitedClient) -> Result<Governed, GovernError> {
-        let operations = Operation::AddLimitedClient(Box::new(client)).encode();
-        match self.order_governance(operations, true, Instant::now()).await {
-            Err(GovernError::NotSwitched) => {
-                Err(needs_version("a limited client", ClusterVersion::FIFTH).into())
-            }
-            result => result,
-        }
-    }
-
     /// Reads the applications of those of these clients that are limited.
     ///
     /// # Errors

@@ -11,6 +11,7 @@ use conclave_consensus::common::message::SignedRequest;
 use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::types::{ClientId, Sequence, Timestamp};
 use conclave_consensus::common::version::ClusterVersion;
+use conclave_consensus::execution::governance::extended::LimitedClient;
 use conclave_consensus::execution::governance::{Denial, Operation, Overview, Reply, extended};
 use std::time::{Duration, Instant};
 
@@ -117,6 +118,20 @@ impl Client {
             self.until_vote_is_announced(&motion, &governed, called).await?;
         }
         Ok(governed)
+    }
+
+    /// Registers a client that may call only its applications. An admin that is limited itself grants only its own.
+    ///
+    /// # Errors
+    /// As [`Self::govern`], and before cluster version 5.
+    pub async fn add_limited_client(&self, client: LimitedClient) -> Result<Governed, GovernError> {
+        let operations = extended::Operation::AddLimitedClient(Box::new(client)).encode();
+        match self.order_governance(operations, true, Instant::now()).await {
+            Err(GovernError::NotSwitched) => {
+                Err(needs_version("a limited client", ClusterVersion::FIFTH).into())
+            }
+            result => result,
+        }
     }
 
     /// Opens a proposal for a motion of cluster version 4. [`Self::govern`] approves and withdraws it like any other.

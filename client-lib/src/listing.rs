@@ -25,15 +25,6 @@ const STARTS_MAX: usize = 8;
 /// The wait before a trusted replica is asked again that has not reached a revision yet.
 const CATCH_UP_PAUSE: Duration = Duration::from_millis(20);
 
-/// The result of [`Client::list`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Listed {
-    /// The entries, and the number of keys in the range.
-    pub result: RangeResult,
-    /// The current revision of the store, even if a past one was read.
-    pub revision: Revision,
-}
-
 /// The pages of a range, which all show one revision. See [`Client::pages`].
 #[derive(Debug)]
 pub struct Pages<'a> {
@@ -84,40 +75,10 @@ impl Pages<'_> {
 }
 
 impl Client {
-    /// Returns the store's height, revision and compacted revision, proven by f+1 replicas. They cover everything that was
-    /// decided before this call. The barrier is linearizable whatever the client's [consistency](Self::with_consistency), and as a rule
-    /// takes one round trip, which concurrent callers share.
-    ///
-    /// # Errors
-    /// When no proof came in time, or the cluster has not switched to version 2.
-    pub async fn barrier(&self) -> Result<Tip, CallFailure> {
-        let client = self.clone().with_consistency(Consistency::Linearizable);
-        Ok(client.first_page(&PageQuery::barrier()).await?.tip)
-    }
-
-    /// Reads a range of any size at one revision, as etcd's Range does, with the client's
-    /// [consistency](Self::with_consistency). There is no receipt; [`Self::call`] has one.
-    ///
-    /// # Errors
-    /// As [`Self::barrier`], and when the revision is compacted or lies in the future.
-    pub async fn list(&self, range: &Range) -> Result<Listed, CallFailure> {
-        let (result, tip) = self.list_from_start(range, &|_| true).await?;
-        Ok(Listed { result, revision: tip.revision })
-    }
-
     /// Reads a range one page at a time, in key order, so that it need not fit into memory.
     #[must_use]
     pub fn pages(&self, query: PageQuery) -> Pages<'_> {
         Pages { client: self, query: Some(query), tip: None }
-    }
-
-    /// As [`Self::call`], but a call that only reads keys is not ordered. It has no receipt then, and may read ranges of
-    /// any size and past revisions.
-    ///
-    /// # Errors
-    /// As [`Self::call`] and [`Self::list`].
-    pub async fn query(&self, call: &Call) -> Result<Called, CallFailure> {
-        self.query_within(call, &|_| true).await
     }
 
     /// As [`Self::query`], but fails with [`CallError::TooMuchWork`] as soon as `may_hold` refuses the entries so far.
@@ -151,7 +112,7 @@ impl Client {
         })
     }
 
-    async fn list_from_start(
+    pub(crate) async fn list_from_start(
         &self,
         range: &Range,
         may_hold: MayHold<'_>,

@@ -2,13 +2,16 @@
 
 use conclave_consensus::clients::client::client_core::Proven;
 use conclave_consensus::clients::client::client_session::{Completion, Proof};
-use conclave_consensus::clients::frames::page_wire::Tip;
+use conclave_consensus::clients::frames::page_wire::{PageQuery, Tip};
+use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::clients::receipt::Receipt;
 use conclave_consensus::common::epoch_chain::EpochLink;
 use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::common::version::ClusterVersion;
-use conclave_consensus::execution::kv::call::{Call, CallError, Reply, Response, Revision};
+use conclave_consensus::execution::kv::call::{
+    Call, CallError, Range, RangeResult, Reply, Response, Revision,
+};
 use conclave_consensus::execution::sessions::RequestPosition;
 use std::borrow::Cow;
 use std::time::Instant;
@@ -30,6 +33,15 @@ pub struct Called {
     pub height: Sequence,
     pub(crate) index: Option<u32>,
     pub(crate) proof: Option<Box<(Proof, Vec<EpochLink>)>>,
+}
+
+/// The result of [`Client::list`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Listed {
+    /// The entries, and the number of keys in the range.
+    pub result: RangeResult,
+    /// The current revision of the store, even if a past one was read.
+    pub revision: Revision,
 }
 
 impl Called {
@@ -107,6 +119,36 @@ impl Client {
         let mut called = result?;
         self.open_result(&mut called.response, call.is_read(), began).await?;
         Ok(called)
+    }
+
+    /// Reads a range of any size at one revision, as etcd's Range does, with the client's
+    /// [consistency](Self::with_consistency). There is no receipt; [`Self::call`] has one.
+    ///
+    /// # Errors
+    /// As [`Self::barrier`], and when the revision is compacted or lies in the future.
+    pub async fn list(&self, range: &Range) -> Result<Listed, CallFailure> {
+        let (result, tip) = self.list_from_start(range, &|_| true).await?;
+        Ok(Listed { result, revision: tip.revision })
+    }
+
+    /// As [`Self::call`], but a call that only reads keys is not ordered. It has no receipt then, and may read ranges of
+    /// any size and past revisions.
+    ///
+    /// # Errors
+    /// As [`Self::call`] and [`Self::list`].
+    pub async fn query(&self, call: &Call) -> Result<Called, CallFailure> {
+        self.query_within(call, &|_| true).await
+    }
+
+    /// Returns the store's height, revision and compacted revision, proven by f+1 replicas. They cover everything that was
+    /// decided before this call. The barrier is linearizable whatever the client's [consistency](Self::with_consistency), and as a rule
+    /// takes one round trip, which concurrent callers share.
+    ///
+    /// # Errors
+    /// When no proof came in time, or the cluster has not switched to version 2.
+    pub async fn barrier(&self) -> Result<Tip, CallFailure> {
+        let client = self.clone().with_consistency(Consistency::Linearizable);
+        Ok(client.first_page(&PageQuery::barrier()).await?.tip)
     }
 
     async fn call_as_it_is(

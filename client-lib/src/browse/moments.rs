@@ -15,8 +15,9 @@ use std::time::Instant;
 use super::asking::ask_past;
 use super::{BrowseError, Browser};
 use crate::call_failure::CallFailure;
-use crate::client::{Client, Committed};
+use crate::client::Client;
 use crate::error::ClientError;
+use crate::transaction::Committed;
 
 /// The blocks around a [`Moment`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

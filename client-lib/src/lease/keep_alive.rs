@@ -8,7 +8,6 @@ use tokio::task::JoinHandle;
 use super::Lease;
 use super::clock::sleep_while;
 use crate::call_failure::CallFailure;
-use crate::client::Client;
 use crate::error::ClientError;
 
 /// Renews a lease after each third of its time to live, until it is lost or this is dropped. Dropping it does not revoke
@@ -40,18 +39,6 @@ pub enum LeaseLost {
 struct Held {
     lease: Lease,
     lost: Option<LeaseLost>,
-}
-
-impl Client {
-    /// Starts to keep a lease alive. Must be called within a tokio runtime.
-    #[must_use = "the renewals stop when this is dropped"]
-    pub fn keep_alive(&self, lease: Lease) -> KeepAlive {
-        let client = self.clone().with_timeout(self.timeout().max(renewal_timeout(lease.ttl)));
-        KeepAlive::start(lease, move |id| {
-            let client = client.clone();
-            async move { client.renew_lease(id).await }
-        })
-    }
 }
 
 impl KeepAlive {
@@ -93,7 +80,7 @@ impl KeepAlive {
         self.lease()
     }
 
-    fn start<F>(lease: Lease, renew: impl Fn(LeaseId) -> F + Send + 'static) -> Self
+    pub(super) fn start<F>(lease: Lease, renew: impl Fn(LeaseId) -> F + Send + 'static) -> Self
     where
         F: Future<Output = Result<Option<Lease>, CallFailure>> + Send + 'static,
     {
@@ -151,7 +138,7 @@ where
 ///
 /// The session resends a renewal until it is answered, so each further attempt only adds to the load during an outage.
 /// The rounding leaves few different timeouts, and renewals with the same one share a call.
-fn renewal_timeout(ttl: Duration) -> Duration {
+pub(super) fn renewal_timeout(ttl: Duration) -> Duration {
     Duration::from_secs(ttl.as_secs().div_ceil(3).next_power_of_two())
 }
 

@@ -104,6 +104,17 @@ impl Client {
         Ok(Lease::new(lease, ttl_s, sent, called.revision))
     }
 
+    /// Starts to keep a lease alive. Must be called within a tokio runtime.
+    #[must_use = "the renewals stop when this is dropped"]
+    pub fn keep_alive(&self, lease: Lease) -> KeepAlive {
+        let client =
+            self.clone().with_timeout(self.timeout().max(keep_alive::renewal_timeout(lease.ttl)));
+        KeepAlive::start(lease, move |id| {
+            let client = client.clone();
+            async move { client.renew_lease(id).await }
+        })
+    }
+
     /// Ends a lease, and removes its keys in one revision.
     ///
     /// # Errors

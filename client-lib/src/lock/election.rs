@@ -3,7 +3,6 @@
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::clients::lock::{claims, holder};
 use conclave_consensus::execution::kv::call::{Entry, KeyRange, OpResult, Response, Revision, Txn};
-use std::time::Duration;
 
 use super::contender::{retrying, until_changed};
 use super::{Lock, LockError};
@@ -12,7 +11,7 @@ use crate::client::Client;
 
 /// The leadership of an election, which this process has won. Dropping it resigns in the background.
 #[derive(Debug)]
-pub struct Leadership(Lock);
+pub struct Leadership(pub(super) Lock);
 
 /// Follows the leader of an election.
 #[derive(Debug)]
@@ -21,29 +20,6 @@ pub struct Leaders {
     name: Vec<u8>,
     /// The leader that was last returned, and the revision up to which it is known to be current.
     seen: Option<(Option<Entry>, Revision)>,
-}
-
-impl Client {
-    /// Waits until this process leads the election `name`, in which it proposes `value`. Otherwise it works like
-    /// [`Self::lock`].
-    ///
-    /// # Errors
-    /// As [`Self::lock`].
-    pub async fn campaign(
-        &self,
-        name: &[u8],
-        value: &[u8],
-        ttl: Duration,
-    ) -> Result<Leadership, LockError> {
-        Lock::acquire(self, name, value, ttl).await.map(Leadership)
-    }
-
-    /// Follows the leader of an election, without taking part in it.
-    #[must_use]
-    pub fn leaders(&self, name: &[u8]) -> Leaders {
-        let client = self.clone().with_consistency(Consistency::Linearizable);
-        Leaders { client, name: name.to_vec(), seen: None }
-    }
 }
 
 impl Leadership {
@@ -76,6 +52,11 @@ impl Leadership {
 }
 
 impl Leaders {
+    pub(super) fn new(client: &Client, name: &[u8]) -> Self {
+        let client = client.clone().with_consistency(Consistency::Linearizable);
+        Self { client, name: name.to_vec(), seen: None }
+    }
+
     /// The first call returns the current leader. Each later call waits until the leader or its value changes. `None` means that
     /// nobody leads. If changes follow each other quickly, all but the last may be skipped. Safe to cancel.
     ///

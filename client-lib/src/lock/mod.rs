@@ -67,6 +67,26 @@ impl Client {
             None => Ok(contender.leave().await.map(|()| None)?),
         }
     }
+
+    /// Waits until this process leads the election `name`, in which it proposes `value`. Otherwise it works like
+    /// [`Self::lock`].
+    ///
+    /// # Errors
+    /// As [`Self::lock`].
+    pub async fn campaign(
+        &self,
+        name: &[u8],
+        value: &[u8],
+        ttl: Duration,
+    ) -> Result<Leadership, LockError> {
+        Lock::acquire(self, name, value, ttl).await.map(Leadership)
+    }
+
+    /// Follows the leader of an election, without taking part in it.
+    #[must_use]
+    pub fn leaders(&self, name: &[u8]) -> Leaders {
+        Leaders::new(self, name)
+    }
 }
 
 impl Lock {

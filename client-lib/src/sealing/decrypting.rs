@@ -7,7 +7,7 @@ use conclave_consensus::clients::sealing::Keyring;
 use conclave_consensus::execution::governance::extended::Operation;
 use conclave_consensus::execution::kv::HasEntries;
 use conclave_consensus::execution::kv::call::{Entry, Event};
-use conclave_crypto::envelope::{Envelope, Opening, Secret, is_marked};
+use conclave_crypto::envelope::{Opening, Secret, is_marked};
 use conclave_crypto::{Digest, digest};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -19,19 +19,6 @@ use crate::error::{ClientError, ErrorKind};
 const RETRY: Duration = Duration::from_millis(200);
 
 impl Client {
-    /// Decrypts the stored value of a key, and returns it with the blinding factor that a disclosure needs. `None` if the value is
-    /// not sealed.
-    ///
-    /// # Errors
-    /// [`ErrorKind::Sealed`] if the client lacks the key or the envelope is damaged, and otherwise as [`Self::transact`].
-    pub async fn open(&self, key: &[u8], stored: &[u8]) -> Result<Option<Opening>, ClientError> {
-        if Envelope::parse(stored).is_none() {
-            return Ok(None);
-        }
-        self.fetch_to_read(&[(key.to_vec(), stored.to_vec())], Instant::now()).await?;
-        Ok(self.seal_state().keyring.read().open(key, stored)?)
-    }
-
     /// Adds the plaintext to a proof that shows `stored` as a value of this key.
     ///
     /// # Errors

@@ -8,8 +8,9 @@ use conclave_crypto::envelope::is_marked;
 use std::borrow::Cow;
 use std::time::Instant;
 
-use crate::client::{Client, Committed, Swapped};
+use crate::client::Client;
 use crate::error::ClientError;
+use crate::transaction::{Committed, Swapped};
 
 impl Client {
     /// The bytes that a write of this value stores: its envelope if the key lies under a seal, and otherwise the value. The

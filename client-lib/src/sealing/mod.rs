@@ -48,14 +48,61 @@ pub use owner::SealChange;
 
 use conclave_consensus::clients::client::secrets::decryption;
 use conclave_consensus::execution::kv::call::Revision;
+use conclave_crypto::envelope::Envelope;
+use std::sync::Arc;
+use std::time::Instant;
 
 use crate::client::Client;
+use crate::error::ClientError;
 
 impl Client {
+    /// The same client, which sends a value only if it is [sealed](crate::sealing) for no others than these organizations and its
+    /// own. The input of each call of an application then needs such an [envelope](Self::wrap). A second call can only narrow the readers.
+    #[must_use]
+    pub fn with_sealed_for(
+        mut self,
+        organizations: impl IntoIterator<Item = impl Into<String>>,
+    ) -> Self {
+        let is_allowed = |name: &String| self.sealed_for().is_none_or(|it| it.contains(name));
+        let readers = organizations.into_iter().map(Into::into).filter(is_allowed).collect();
+        self.sealed_for = Some(Arc::new(readers));
+        self
+    }
+
+    /// The same client, which sends plain values under this prefix although its home has an encryption key, as it does under the
+    /// `public_prefixes` of its `client.toml`. **Every organization can read them.** A seal within the prefix still applies.
+    #[must_use]
+    pub fn with_public_prefix(mut self, prefix: impl Into<Vec<u8>>) -> Self {
+        self.public_prefixes =
+            self.public_prefixes.iter().cloned().chain([prefix.into()]).collect();
+        self
+    }
+
+    /// The same client, with encryption and decryption turned off. Its reads return [sealed](crate::sealing) values as their envelopes,
+    /// and it writes only envelopes under a sealed prefix.
+    #[must_use]
+    pub fn with_envelopes(mut self) -> Self {
+        self.keeps_envelopes = true;
+        self
+    }
+
     /// The protection of a value that this client has read. For a past value, `modified` is the revision that wrote it, which
     /// matters because a key may have had plain values before its prefix was emptied and sealed.
     #[must_use]
     pub fn protection(&self, key: &[u8], value: &[u8], modified: Option<Revision>) -> Protection {
         decryption::protection(self.seal_state().keyring.read().list(), key, value, modified)
+    }
+
+    /// Decrypts the stored value of a key, and returns it with the blinding factor that a disclosure needs. `None` if the value is
+    /// not sealed.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Sealed`](crate::ErrorKind::Sealed) if the client lacks the key or the envelope is damaged, and otherwise as [`Self::transact`].
+    pub async fn open(&self, key: &[u8], stored: &[u8]) -> Result<Option<Opening>, ClientError> {
+        if Envelope::parse(stored).is_none() {
+            return Ok(None);
+        }
+        self.fetch_to_read(&[(key.to_vec(), stored.to_vec())], Instant::now()).await?;
+        Ok(self.seal_state().keyring.read().open(key, stored)?)
     }
 }

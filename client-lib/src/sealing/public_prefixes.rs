@@ -6,15 +6,6 @@ use crate::client::Client;
 use crate::error::ClientError;
 
 impl Client {
-    /// The same client, which sends plain values under this prefix although its home has an encryption key, as it does under the
-    /// `public_prefixes` of its `client.toml`. **Every organization can read them.** A seal within the prefix still applies.
-    #[must_use]
-    pub fn with_public_prefix(mut self, prefix: impl Into<Vec<u8>>) -> Self {
-        self.public_prefixes =
-            self.public_prefixes.iter().cloned().chain([prefix.into()]).collect();
-        self
-    }
-
     /// Whether the client withholds plain values outside its public prefixes.
     #[doc(hidden)]
     #[must_use]

@@ -3,7 +3,6 @@
 use conclave_consensus::clients::sealing::inputs::{Wrapped, envelopes_in};
 use conclave_consensus::common::outcome::Refusal;
 use std::borrow::Cow;
-use std::sync::Arc;
 use std::time::Instant;
 
 use crate::client::Client;
@@ -12,17 +11,6 @@ use crate::screening::{Wrap, check_unopened, fields_named, is_plain, splice};
 use crate::text::shown;
 
 impl Client {
-    /// The same client, which encrypts these fields of every call, query and dry run. It fails if an input lacks one of them. Its
-    /// readers are [named](Self::with_sealed_for) by `wrap`.
-    ///
-    /// Each attempt makes other envelopes, but [`Self::call_json_once`] still recognizes a call that it repeats.
-    #[must_use]
-    pub fn with_wrap(self, wrap: Wrap) -> Self {
-        let mut client = self.with_sealed_for(&wrap.readers);
-        client.policy.wrap = Some(Arc::new(wrap));
-        client
-    }
-
     pub(crate) fn wraps(&self) -> bool {
         self.policy.wrap.is_some()
     }

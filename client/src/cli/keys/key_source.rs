@@ -2,12 +2,13 @@
 //! receipt, by one transaction for each page.
 
 use conclave_client_lib::browse::{BrowseError, Browser};
-use conclave_client_lib::client::{Client, Committed};
+use conclave_client_lib::client::Client;
 use conclave_client_lib::error::ClientError;
 use conclave_client_lib::internal::retry_unavailable;
 use conclave_client_lib::listing;
 use conclave_client_lib::sealing::Protection;
 use conclave_client_lib::store::CallFailure;
+use conclave_client_lib::transaction::Committed;
 use conclave_consensus::clients::client::page_reader::Paged;
 use conclave_consensus::clients::frames::page_wire::{PageEntry, PageQuery};
 use conclave_consensus::clients::receipt::AnyReceipt;

@@ -1,9 +1,9 @@
 //! `conclave txn`.
 
 use clap::Args;
-use conclave_client_lib::client::writes;
 use conclave_client_lib::script;
 use conclave_client_lib::text::{insert_bytes, one_line, printable};
+use conclave_client_lib::transaction::writes;
 use conclave_config::ExitCode;
 use conclave_consensus::execution::kv::call::{self, Call, Op, OpResult, Response};
 use conclave_consensus::execution::kv::{Operation, OperationResult};
