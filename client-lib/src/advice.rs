@@ -12,6 +12,7 @@ use crate::client::Client;
 use crate::error::ClientError;
 use crate::governance::GovernError;
 
+#[doc(hidden)]
 impl Client {
     /// Reads the deployments of an application, oldest first. They are recorded from cluster version 3 on.
     ///
@@ -57,7 +58,6 @@ impl Client {
     }
 
     /// As [`Self::refusal_in_words`], for a refusal that this client has received, or has made itself.
-    #[doc(hidden)]
     pub async fn words_of(
         &self,
         refused: &Replied<Failure>,
@@ -72,7 +72,6 @@ impl Client {
     }
 
     /// Explains why an application refused this input, which was sent. The text names the malformed field or quotes the panic, if there is one.
-    #[doc(hidden)]
     pub async fn refusal_in_words(
         &self,
         failure: &Failure,
@@ -103,7 +102,6 @@ impl Client {
     }
 
     /// The advice of a quorum, or else of f+1 replicas, since their programs may differ.
-    #[doc(hidden)]
     pub async fn advice(&self, inquiry: &Inquiry) -> Advice {
         for consistency in [Consistency::Linearizable, Consistency::Stale] {
             if let Ok(Some(state)) =

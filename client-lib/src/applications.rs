@@ -1,7 +1,7 @@
 //! Calls and queries of the applications that a cluster runs.
 //!
 //! ```no_run
-//! # use conclave_application::Application;
+//! # use conclave_client_lib::applications::Application;
 //! # use conclave_client_lib::{ApplicationError, Client};
 //! # async fn pay<Bank: Application>(client: &Client, transfer: Bank::Call) -> Result<(), ApplicationError> {
 //! let receipt = match client.call_application::<Bank>(&transfer).await {
@@ -14,9 +14,10 @@
 //! # }
 //! ```
 
-pub use conclave_consensus::execution::applications::DryRun;
+pub use conclave_application::Application;
+pub use conclave_consensus::execution::applications::Failure;
 
-use conclave_application::{Application, Input, Json};
+use conclave_application::{Input, Json};
 use conclave_config::ExitCode;
 use conclave_consensus::clients::client::client_core::Proven;
 use conclave_consensus::clients::client::client_session::Proof;
@@ -24,7 +25,7 @@ use conclave_consensus::clients::receipt::Receipt;
 use conclave_consensus::common::epoch_chain::EpochLink;
 use conclave_consensus::common::outcome::{Outcome, Refusal};
 use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::applications::{Answer, Failure, Inquiry, Kind, Request};
+use conclave_consensus::execution::applications::{Answer, Inquiry, Kind, Request};
 use conclave_consensus::execution::governance::{Deployments, Operation, Reply};
 use conclave_consensus::execution::kv;
 use conclave_consensus::execution::sessions::RequestPosition;
@@ -74,6 +75,7 @@ pub enum ApplicationError {
     Client(#[from] ClientError),
 }
 
+/// # Call an application
 impl Client {
     /// Calls an application, and returns when the result is final and proven. The call takes effect at most once, and
     /// exactly once if this succeeds.
@@ -143,6 +145,7 @@ impl Client {
     ///
     /// # Errors
     /// As [`Self::govern`].
+    #[doc(hidden)]
     pub async fn applications(&self) -> Result<Deployments, GovernError> {
         let Reply::Applications(listed) = self.inquire(&Operation::ListApplications).await?.reply
         else {

@@ -11,6 +11,7 @@ use std::time::Instant;
 use crate::client::Client;
 use crate::error::ClientError;
 
+#[doc(hidden)]
 impl Client {
     /// Reads the applications of those of these clients that are limited.
     ///

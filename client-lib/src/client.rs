@@ -1,4 +1,4 @@
-//! The public interface of the client.
+//! The client: its connection, its settings, and the ways in which its other files reach the driver.
 
 use conclave_config::home::client_config::ClientHome;
 use conclave_consensus::clients::client::announced_seals::AnnouncedSeals;
@@ -27,9 +27,8 @@ use crate::renewal::WaitingRenewal;
 use crate::screening::{InputPolicy, SampleMemory};
 use crate::seal_state::SealState;
 use crate::shared_home::SharedHome;
+use crate::status::ReplicaStatus;
 use crate::text::DURATION_MAX;
-
-pub use crate::status::ReplicaStatus;
 
 /// Commands queued for the task that serves this client; more callers wait in line.
 const COMMANDS_MAX: usize = 1024;
@@ -89,12 +88,15 @@ const _: fn() = || {
     has_auto_traits::<Client>();
 };
 
+/// # Connect
+///
+/// A client and its clones share one session. The `with_` methods change only the clone that they are called on.
 impl Client {
     /// Starts to connect to all replicas of the home's cluster, and returns at once; the first
     /// transaction opens the session and waits for it. Must be called within a tokio runtime, which
     /// then also runs the task that serves this client.
     ///
-    /// If the home has a file [`own-replicas`](conclave_config::home::own_replicas), the client accepts a result, page or change
+    /// If the home has a file `own-replicas`, the client accepts a result, page or change
     /// only if one of the listed replicas confirms it.
     ///
     /// # Errors
@@ -118,6 +120,7 @@ impl Client {
     ///
     /// # Errors
     /// As [`Self::connect`], and if the home has a file `own-replicas` that does not list the observer.
+    #[doc(hidden)]
     pub fn connect_to_observer(home: ClientHome, observer: Member) -> Result<Self, ClientError> {
         let own = crate::own_replicas::load(&home.config, &home.genesis)?;
         if !own.is_empty() && !own.contains(&observer.key) {
@@ -215,6 +218,7 @@ impl Client {
     /// The same client, for a process that runs only a few transactions; call this before the first one. From cluster
     /// version 2 on, the client then continues the session that the home's last process left, and leaves it to the next
     /// process when it is [closed](Self::close). That saves each process the block that opens a session.
+    #[doc(hidden)]
     #[must_use]
     pub fn with_session_handover(self) -> Self {
         // The queue has capacity before the first transaction.
@@ -261,18 +265,21 @@ impl Client {
     }
 
     /// The voters of each epoch, as far as they are proven to this client. It follows changes by itself.
+    #[doc(hidden)]
     #[must_use]
     pub fn epochs(&self) -> EpochChain {
         self.about.known.borrow().chain.clone()
     }
 
     /// The limits that the replicas have last announced; those of the genesis until they have.
+    #[doc(hidden)]
     #[must_use]
     pub fn limits(&self) -> Arc<Limits> {
         Arc::clone(&self.about.known.borrow().limits)
     }
 
     /// The version of the cluster that the replicas have last announced; the first one until they have.
+    #[doc(hidden)]
     #[must_use]
     pub fn cluster_version(&self) -> ClusterVersion {
         self.about.known.borrow().version
@@ -280,6 +287,7 @@ impl Client {
 
     /// Waits until [`Self::epochs`], [`Self::limits`] and [`Self::cluster_version`] are as new as those of the replicas that can be reached, but
     /// no longer than a second. Transactions need no such call.
+    #[doc(hidden)]
     pub async fn catch_up(&self) {
         let mut known = self.about.known.clone();
         let current = async { drop(known.wait_for(|known| known.is_current).await) };
@@ -357,6 +365,7 @@ impl Client {
     }
 
     /// The cluster id.
+    #[doc(hidden)]
     #[must_use]
     pub fn cluster(&self) -> Digest {
         self.about.home.cluster
@@ -405,6 +414,7 @@ impl Client {
 
     /// The prefix of all keys that this client may write; empty if it may write any key. For a client that is not
     /// in the genesis it is known only after [`Self::learn_prefix`].
+    #[doc(hidden)]
     #[must_use]
     pub fn prefix(&self) -> &[u8] {
         let (in_genesis, reported) = (&self.about.home.entry, &self.about.entry);
@@ -416,6 +426,7 @@ impl Client {
     ///
     /// # Errors
     /// As [`Self::transact`].
+    #[doc(hidden)]
     pub async fn learn_prefix(&self) -> Result<(), ClientError> {
         self.catch_up().await;
         let (in_genesis, reported) = (&self.about.home.entry, &self.about.entry);
@@ -496,6 +507,7 @@ impl Client {
     ///
     /// # Errors
     /// [`ClientError::Stopped`] only: a replica that does not answer is a row of the result.
+    #[doc(hidden)]
     pub async fn status(&self, patience: Duration) -> Result<Vec<ReplicaStatus>, ClientError> {
         self.clone().with_timeout(patience).status_from_afar(patience).await
     }
@@ -578,7 +590,6 @@ impl Client {
 }
 
 /// The maximum size of an encoded transaction, in bytes. The cluster's limit applies to the whole request.
-#[doc(hidden)]
 pub fn transaction_bytes_max(limits: &Limits) -> usize {
     (limits.request_bytes_max as usize).saturating_sub(SignedRequest::OVERHEAD_BYTES)
 }

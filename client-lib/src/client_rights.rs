@@ -19,9 +19,9 @@ pub fn is_confined(overview: &Overview, organization: &str, role: Role, prefix: 
         })
 }
 
+#[doc(hidden)]
 impl Client {
     /// Reads all clients, in the order of their keys. Many clients take several reads, which may see different heights.
-    #[doc(hidden)]
     pub async fn clients_as(
         &self,
         consistency: Consistency,

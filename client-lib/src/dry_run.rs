@@ -31,6 +31,7 @@ pub(crate) enum Inquired {
     NoQuorum { reached: usize },
 }
 
+#[doc(hidden)]
 impl Client {
     /// Runs a call or a query on the current rows without changing anything. With [`Input::Setup`] and an owner's key, it tries a
     /// configuration instead. A refusal is not an error here: the result reports it, with the fuel used and the message of any

@@ -74,6 +74,7 @@ pub enum EventError {
     Read(#[from] CallFailure),
 }
 
+/// # Follow an application's events
 impl Client {
     /// Follows the events of an application, starting after the event with this id. Without an id, the stream starts at the
     /// oldest event that is still kept. Pass [`EventId::BEGINNING`] to require all events, and to get an error if some were
@@ -102,6 +103,7 @@ impl Client {
     ///
     /// # Errors
     /// [`EventError`].
+    #[doc(hidden)]
     pub async fn id_before_last(
         &self,
         application: &str,
@@ -122,6 +124,7 @@ impl Client {
     ///
     /// # Errors
     /// [`EventError`].
+    #[doc(hidden)]
     pub async fn recent_events(
         &self,
         application: &str,
@@ -140,6 +143,7 @@ impl Client {
     ///
     /// # Errors
     /// As [`Self::transact`].
+    #[doc(hidden)]
     pub async fn event_prefixes(&self) -> Result<EventPrefixes, ClientError> {
         self.read_event_prefixes(self.consistency_of_inquiries()).await
     }

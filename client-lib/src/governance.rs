@@ -1,5 +1,11 @@
 //! Operations of governance: proposals, votes, and changes of replicas and clients.
 
+pub use conclave_consensus::common::join::Join;
+pub use conclave_consensus::common::membership::Role;
+pub use conclave_consensus::execution::governance::extended::LimitedClient;
+pub use conclave_consensus::execution::governance::{Denial, Motion, Operation, Reply};
+pub use conclave_crypto::signature::Signed;
+
 use conclave_config::ExitCode;
 use conclave_consensus::clients::client::client_core::Proven;
 use conclave_consensus::clients::frames::introduction::Introduction;
@@ -11,8 +17,7 @@ use conclave_consensus::common::message::SignedRequest;
 use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::types::{ClientId, Sequence, Timestamp};
 use conclave_consensus::common::version::ClusterVersion;
-use conclave_consensus::execution::governance::extended::LimitedClient;
-use conclave_consensus::execution::governance::{Denial, Operation, Overview, Reply, extended};
+use conclave_consensus::execution::governance::{Overview, extended};
 use std::time::{Duration, Instant};
 
 use crate::client::Client;
@@ -79,6 +84,9 @@ impl GovernError {
     }
 }
 
+/// # Govern
+///
+/// The module [`governance`](crate::governance) has the operations.
 impl Client {
     /// Has an operation ordered and executed; returns when it is final and proven. A read is ordered too. The last vote for an
     /// upgrade or an expulsion returns once a quorum announces it, so that no client that starts afterwards can miss it.
@@ -138,6 +146,7 @@ impl Client {
     ///
     /// # Errors
     /// As [`Self::govern`].
+    #[doc(hidden)]
     pub async fn propose_extended(
         &self,
         motion: &extended::Motion,
@@ -161,6 +170,7 @@ impl Client {
     ///
     /// # Errors
     /// As [`Self::transact`].
+    #[doc(hidden)]
     pub async fn extended_proposals(
         &self,
         consistency: Consistency,
@@ -224,6 +234,7 @@ impl Client {
     ///
     /// # Errors
     /// As [`Self::govern`].
+    #[doc(hidden)]
     pub async fn inquire(&self, operation: &Operation) -> Result<Governed, GovernError> {
         if !operation.is_read() {
             return self.govern(operation).await;
@@ -249,6 +260,7 @@ impl Client {
     ///
     /// # Errors
     /// As [`Self::govern`].
+    #[doc(hidden)]
     pub async fn overview(&self) -> Result<Overview, GovernError> {
         let Reply::Overview(overview) = self.inquire(&Operation::Show).await?.reply else {
             return Err(ClientError::wrong_result().into());
@@ -260,6 +272,7 @@ impl Client {
     ///
     /// # Errors
     /// The reason why it gave no reply within `patience`.
+    #[doc(hidden)]
     pub async fn introduction_of(
         &self,
         newcomer: Member,

@@ -59,6 +59,9 @@ pub async fn retry_unavailable<T, F: Future<Output = Result<T, BrowseError>>>(
     }
 }
 
+/// # Handle an unknown outcome
+///
+/// [The guide](crate#handle-an-unknown-outcome) shows how to retry.
 impl Client {
     /// As [`Self::call_json`], with an idempotency key. If a client of this organization has made the same call with this
     /// key in the last 24 hours, nothing runs, and the result is [that call's](Replied::is_repeated). So after an

@@ -1,6 +1,9 @@
 //! The client library of Conclave, a ledger and key-value store for organizations that do not trust each other.
 //!
-//! A [`Client`] connects to every replica, and accepts a result when f+1 of them agree on it, so that at least one of them
+//! Three types matter most. A [`ClientHome`] holds a key and the cluster's genesis, a [`Client`] makes all requests, and a
+//! [`ClientError`] says what to do after a failure. A program needs no other crate of Conclave.
+//!
+//! The client connects to every replica, and accepts a result when f+1 of them agree on it, so that at least one of them
 //! is correct. It signs and numbers requests, sends them again until they are answered, and follows changes of the primary
 //! and of the members. A request takes effect exactly once, or it fails with an error that says whether it may have taken effect.
 //!
@@ -56,7 +59,7 @@
 //! ```
 //!
 //! [`Client::transact`] runs several compares and operations atomically. [`Client::call`] and [`Client::list`] add etcd's
-//! revisions and leases. The types of their requests are in the crate `conclave-consensus`.
+//! revisions and leases. The modules [`transaction`] and [`store`] have the types of their requests.
 //!
 //! # Keep a receipt
 //!
@@ -73,9 +76,10 @@
 //! # }
 //! ```
 //!
-//! A Raft cluster gives no receipts. A program that needs none uses [`Client::connect_without_receipts`]: the replicas then need
-//! not sign their replies, and reads add no block. A [`browse::Browser`] fetches the receipts of earlier requests, and receipts
-//! that also prove the client's organization.
+//! So that reads have receipts too, [`Client::connect`] has each [`Client::get`] ordered, which adds a block. A program that needs
+//! no receipts uses [`Client::connect_without_receipts`]: the replicas then need not sign their replies, and reads add no block.
+//! A Raft cluster gives no receipts. A [`browse::Browser`] fetches the receipts of earlier requests, and receipts that also prove
+//! the client's organization. The module [`receipt`] verifies them.
 //!
 //! # Watch
 //!
@@ -180,7 +184,7 @@
 //! A [repeated](Replied::is_repeated) result comes without a receipt; [`browse::Browser::fetch_receipt`] fetches one by its
 //! [position](Replied::position). The cluster remembers the application's refusals too, so a corrected call needs a new key.
 //!
-//! One refusal does not mean that nothing has changed: `Failure::Repeated` says that a call with this key has run, and that
+//! One refusal does not mean that nothing has changed: [`applications::Failure::Repeated`] says that a call with this key has run, and that
 //! its result cannot be fetched now.
 //!
 //! For a write to the store, use a compare that the first attempt makes false, such as [`Client::compare_and_swap`] with values
@@ -189,29 +193,54 @@
 
 #![warn(missing_docs)]
 
-mod advice;
+// Rustdoc shows the blocks of `Client`'s methods in the order of their modules, so these follow the guide.
+mod client;
+
+pub mod transaction;
+
+pub mod store;
+
+mod watch;
+
+pub mod lease;
+
+pub mod lock;
+
+pub mod sealing;
+
 pub mod applications;
+
+pub mod events;
+
+mod idempotent;
+
+pub mod governance;
+
 pub mod browse;
+pub mod home;
+pub mod receipt;
+pub mod secret_fields;
+
+#[doc(hidden)]
+pub mod internal;
+#[doc(hidden)]
+pub mod script;
+#[doc(hidden)]
+pub mod text;
+
+mod advice;
 mod call_failure;
 mod callable;
-pub mod client;
 mod client_rights;
 mod clock;
 mod connection;
 mod crowded_out;
 mod driver;
 mod dry_run;
-pub mod error;
-pub mod events;
+mod error;
 mod gathering;
-mod governance;
-mod idempotent;
 mod in_force;
-#[doc(hidden)]
-pub mod internal;
-pub mod lease;
-pub mod listing;
-pub mod lock;
+mod listing;
 mod names;
 mod own_fault;
 mod own_replicas;
@@ -221,30 +250,27 @@ mod proven_height;
 mod range_counts;
 mod renewal;
 mod screening;
-pub mod script;
 mod seal_state;
-pub mod sealing;
-pub mod secret_fields;
-pub mod session_file;
+mod session_file;
 mod shared_home;
 mod socket;
 mod status;
-pub mod store;
 mod stored_members;
-pub mod text;
-pub mod transaction;
-pub mod watch;
 
 pub use applications::{ApplicationError, Replied};
-pub use client::{Client, ReplicaStatus};
-pub use conclave_config::home::client_config::ClientHome;
-pub use conclave_consensus::clients::client::watch::{Update, WatchId, WatchOptions};
+pub use call_failure::CallFailure;
+pub use client::Client;
+pub use conclave_consensus::clients::client::watch::WatchOptions;
+pub use conclave_consensus::clients::frames::read_wire::Consistency;
 pub use conclave_consensus::clients::lock::{Fence, FencingToken, TokenError, VerifiedToken};
+pub use conclave_consensus::common::outcome::Refusal;
+pub use conclave_consensus::common::types::{Sequence, Timestamp};
 pub use error::{ClientError, ErrorKind, LedgerWentBack};
 pub use events::{EventError, Events};
 pub use governance::{GovernError, Governed};
-pub use lease::{KeepAlive, Lease, LeaseLost, TimeToLive};
+pub use home::ClientHome;
+pub use lease::{KeepAlive, Lease, LeaseLost};
 pub use lock::{Leaders, Leadership, Lock, LockError};
-pub use store::{CallFailure, Called, Listed};
+pub use store::{Called, Listed};
 pub use transaction::{Committed, Swapped};
-pub use watch::{Changes, WatchControl, WatchError, WatchStream, Watcher};
+pub use watch::{Changes, WatchError, Watcher};

@@ -74,6 +74,7 @@ impl Pages<'_> {
     }
 }
 
+#[doc(hidden)]
 impl Client {
     /// Reads a range one page at a time, in key order, so that it need not fit into memory.
     #[must_use]
@@ -82,7 +83,6 @@ impl Client {
     }
 
     /// As [`Self::query`], but fails with [`CallError::TooMuchWork`] as soon as `may_hold` refuses the entries so far.
-    #[doc(hidden)]
     pub async fn query_within(
         &self,
         call: &Call,

@@ -9,10 +9,10 @@ use crate::client::Client;
 use crate::error::ClientError;
 use crate::governance::GovernError;
 
+#[doc(hidden)]
 impl Client {
     /// The present names of those of these clients that have one. Call it after another request, from which this client
     /// has learned the cluster's version: there are no names before version 3.
-    #[doc(hidden)]
     pub async fn names(
         &self,
         clients: BTreeSet<ClientId>,

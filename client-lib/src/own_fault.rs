@@ -6,10 +6,10 @@ use std::time::Instant;
 use crate::call_failure::CallFailure;
 use crate::client::Client;
 
+#[doc(hidden)]
 impl Client {
     /// Why this client cannot write, if so. After a request has failed, the client orders one of its own that changes nothing, and
     /// only that one's failure counts. So no caller's request can make it look broken.
-    #[doc(hidden)]
     pub async fn fault_of_writes(&self) -> Option<String> {
         if !self.has_failed() {
             return None;
@@ -21,7 +21,6 @@ impl Client {
     }
 
     /// Why the home lacks an encryption key that it is meant to use, if so. Reads would return envelopes in place of values.
-    #[doc(hidden)]
     pub async fn fault_of_keys(&self) -> Option<String> {
         let unreadable = self.with_keys(EncryptionKeys::fault).await.ok()?;
         let is_missing = self.sealed_for().is_some() && !self.seal_state().has_key();

@@ -1,4 +1,4 @@
-//! The three-part transaction script that `etcdctl txn` reads.
+//! Internal: the three-part transaction script that `etcdctl txn` reads.
 //!
 //! The first part holds compares, the second the operations that run if all compares hold, and the third those that run
 //! otherwise. A blank line ends each part.

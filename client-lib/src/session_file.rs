@@ -52,11 +52,11 @@ struct Record {
 
 /// This client's earlier sessions, according to the files of the slots.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Earlier {
+pub(crate) struct Earlier {
     /// The session of the slot's last process, which has ended. The new process closes it.
-    pub close: Option<SessionId>,
+    pub(crate) close: Option<SessionId>,
     /// The greatest session id in any slot. Ids count up from 1, so this client has opened at least as many sessions.
-    pub opened: u64,
+    pub(crate) opened: u64,
 }
 
 /// The turn of this process to open a session, which ends when this is dropped.
@@ -96,7 +96,7 @@ impl Turn {
 
 /// The session file of a slot. This process holds the slot until this is dropped.
 #[derive(Debug)]
-pub struct SessionFile {
+pub(crate) struct SessionFile {
     path: PathBuf,
     /// `None` in a home that cannot be written, or whose file system has no locks.
     file: Option<File>,
@@ -163,7 +163,7 @@ impl SessionFile {
     ///
     /// # Errors
     /// When the file cannot be written.
-    pub fn record(&mut self, session: SessionId) -> Result<(), ClientError> {
+    pub(crate) fn record(&mut self, session: SessionId) -> Result<(), ClientError> {
         let Some(file) = &mut self.file else { return Ok(()) };
         let record = Record { cluster: self.cluster, client: self.client, session };
         let text = serde_json::to_vec(&record).expect("three plain fields");

@@ -1,26 +1,33 @@
-//! Ordered calls: the requests that follow etcd's data model, with revisions and leases.
+//! Store calls: the requests that follow etcd's data model, with revisions and leases. They need cluster version 2.
+//!
+//! A [`Put`], [`Delete`], [`Range`] or [`Txn`] converts into the [`Call`] that [`Client::call`] takes. The [`lease`](crate::lease)
+//! module has an example.
+
+pub use conclave_consensus::clients::frames::page_wire::Tip;
+pub use conclave_consensus::execution::kv::call::{
+    Bounds, Call, CallError, Compare, Delete, DeleteResult, Entry, Event, EventKind, KeyRange,
+    LeaseCall, LeaseId, LeaseResponse, Op, OpResult, Put, PutLease, PutResult, Range, RangeResult,
+    Relation, Response, Revision, SortBy, Target, Txn, TxnResult,
+};
 
 use conclave_consensus::clients::client::client_core::Proven;
 use conclave_consensus::clients::client::client_session::{Completion, Proof};
-use conclave_consensus::clients::frames::page_wire::{PageQuery, Tip};
+use conclave_consensus::clients::frames::page_wire::PageQuery;
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::clients::receipt::Receipt;
 use conclave_consensus::common::epoch_chain::EpochLink;
 use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::common::version::ClusterVersion;
-use conclave_consensus::execution::kv::call::{
-    Call, CallError, Range, RangeResult, Reply, Response, Revision,
-};
+use conclave_consensus::execution::kv::call::Reply;
 use conclave_consensus::execution::sessions::RequestPosition;
 use std::borrow::Cow;
 use std::time::Instant;
 
+use crate::call_failure::CallFailure;
 use crate::client::Client;
 use crate::crowded_out::ATTEMPTS_MAX;
 use crate::error::ClientError;
-
-pub use crate::call_failure::CallFailure;
 
 /// The result of a call.
 #[derive(Debug)]
@@ -85,6 +92,9 @@ impl Called {
     }
 }
 
+/// # Use revisions
+///
+/// [Store calls](crate::store) follow etcd's data model, and listings have any size.
 impl Client {
     /// Orders one atomic call, even one that only reads, and returns when it is final and f+1 replicas have proven it.
     /// Use [`Self::query`] to read without adding a block.

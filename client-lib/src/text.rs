@@ -1,4 +1,4 @@
-//! Conversion of bytes, durations and numbers to and from the text that people and scripts see.
+//! Internal: the conversion of bytes, durations and numbers to and from the text that people and scripts see.
 //!
 //! Keys and values are bytes; most are text. JSON carries text as a string and anything else under
 //! a second name, `…_base64`, so that a script never mistakes one for the other (RFC 4648 §4).

@@ -1,5 +1,9 @@
 //! Transactions: compares, and the reads and writes that run if they hold. They work at every cluster version.
 
+pub use conclave_consensus::execution::kv::{
+    Compare, KeyValue, Operation, OperationResult, Relation, Target, Transaction,
+};
+
 use conclave_consensus::clients::client::client_core::Proven;
 use conclave_consensus::clients::client::client_session::Completion;
 use conclave_consensus::clients::client::client_session::Proof;
@@ -8,9 +12,7 @@ use conclave_consensus::common::epoch_chain::EpochLink;
 use conclave_consensus::common::outcome::{Outcome, State};
 use conclave_consensus::common::types::{Sequence, Timestamp};
 use conclave_consensus::common::wire;
-use conclave_consensus::execution::kv::{
-    Answer, KeyValue, Operation, OperationResult, Target, Transaction, prefix_end,
-};
+use conclave_consensus::execution::kv::{Answer, prefix_end};
 use std::borrow::Cow;
 use std::time::Instant;
 
@@ -103,6 +105,9 @@ pub enum Swapped {
     No(Option<KeyValue>),
 }
 
+/// # Read and write
+///
+/// Each method runs one [transaction](crate::transaction), whose result has the receipt.
 impl Client {
     /// Sets a key; returns its new version.
     ///
@@ -195,7 +200,7 @@ impl Client {
     /// Runs one atomic transaction; returns when it is final and f+1 replicas have proven it.
     ///
     /// A transaction that only reads is not ordered, and so has no proof, if the client's
-    /// [consistency](Self::with_consistency) is [`Consistency::Stale`], if it uses
+    /// [consistency](Self::with_consistency) is [stale](crate::Consistency::Stale), if it uses
     /// [quorum reads](Self::with_quorum_reads), or if the replicas are trusted not to lie.
     ///
     /// A transaction is submitted again if it was refused because others' reads used up the capacity of its block.
@@ -302,6 +307,7 @@ impl Client {
     }
 }
 
+/// Whether one of these operations changes a key.
 #[doc(hidden)]
 pub fn writes(operations: &[Operation]) -> bool {
     operations.iter().any(|operation| match operation {

@@ -1,7 +1,4 @@
 //! Watches: the changes of keys, complete, in order, and each confirmed by f+1 replicas.
-//!
-//! A watch continues across restarts of replicas, view changes and changes of members. While too few replicas
-//! can be reached it waits. It ends if [the ledger goes back](Client::ledger_went_back).
 
 use conclave_consensus::clients::client::watch::{
     Barrier, StreamId, UNREAD_BYTES_MAX, Update, WatchId, WatchOptions,
@@ -78,6 +75,10 @@ pub struct WatchStream {
 #[derive(Debug)]
 struct Decrypting(JoinHandle<Option<Update>>);
 
+/// # Watch
+///
+/// A watch continues across restarts of replicas, view changes and changes of members. While too few replicas can be reached
+/// it waits. It ends if [the ledger goes back](Self::ledger_went_back).
 impl Client {
     /// Begins a watch. All watches of a client share its connections, and a thousand cost the replicas as much as one.
     ///
@@ -111,6 +112,7 @@ impl Client {
     }
 
     /// Opens a stream without watches.
+    #[doc(hidden)]
     #[must_use]
     pub fn watch_stream(&self) -> (WatchControl, WatchStream) {
         self.clone().with_consistency(Consistency::Linearizable).open_stream()

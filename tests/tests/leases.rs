@@ -1,7 +1,7 @@
 //! Leases on real replicas, by the command and by the library.
 #![allow(clippy::unwrap_used, reason = "a test whose own cluster refuses it fails")]
 
-use conclave_client::session_file::Turn;
+use conclave_client::internal::Turn;
 use conclave_client::{Client, LeaseLost};
 use conclave_config::home::client_config::ClientHome;
 use conclave_consensus::execution::kv::call::LeaseId;

@@ -37,6 +37,7 @@ pub use children::{Child, Children};
 pub use conclave_consensus::clients::client::header_claims::Mark;
 pub use conclave_consensus::execution::past::Moment;
 pub use conclave_consensus::execution::past::{Page as PastPage, Selection};
+pub use conclave_consensus::execution::sessions::RequestPosition;
 pub use endorsing::{Comparison, Endorsement};
 pub use history::{Change, EarlierLives, Gap, History, HistoryCursor, HistoryOptions};
 pub use moments::Located;

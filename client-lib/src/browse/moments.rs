@@ -40,9 +40,9 @@ impl Located {
     }
 }
 
+#[doc(hidden)]
 impl Client {
     /// A height that the ledger has reached. It may be too low, and is found without a new block where that is possible.
-    #[doc(hidden)]
     pub async fn recent_height(&self) -> Result<Sequence, ClientError> {
         let client = self.clone().with_consistency(Consistency::Stale);
         Ok(client.transact(&Transaction::default()).await?.height)

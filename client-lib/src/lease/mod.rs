@@ -2,7 +2,7 @@
 //!
 //! ```no_run
 //! # async fn example(client: conclave_client_lib::Client) -> Result<(), conclave_client_lib::CallFailure> {
-//! use conclave_consensus::execution::kv::call::{Put, PutLease};
+//! use conclave_client_lib::store::{Put, PutLease};
 //!
 //! let lease = client.grant_lease(std::time::Duration::from_secs(10), None).await?;
 //! let put = Put { lease: PutLease::Attach(lease.id), ..Put::new("workers/7", "ready") };
@@ -57,6 +57,7 @@ pub struct Lease {
 }
 
 /// The state of a lease, as [`Client::time_to_live`] finds it.
+#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TimeToLive {
     /// The time to live that was granted.
@@ -84,6 +85,9 @@ impl Lease {
     }
 }
 
+/// # Let keys expire
+///
+/// The module [`lease`](crate::lease) has an example.
 impl Client {
     /// Begins a lease, with this id or one that the cluster chooses. The time to live is rounded up to whole seconds,
     /// and to at least two. Nothing renews the lease until [`Self::keep_alive`] is called.
@@ -127,6 +131,7 @@ impl Client {
     ///
     /// # Errors
     /// When no quorum replies in time.
+    #[doc(hidden)]
     pub async fn time_to_live(
         &self,
         id: LeaseId,
@@ -156,6 +161,7 @@ impl Client {
     ///
     /// # Errors
     /// When no quorum replies in time.
+    #[doc(hidden)]
     pub async fn leases(&self) -> Result<(Vec<LeaseId>, Revision), CallFailure> {
         let mut all = Vec::new();
         loop {

@@ -30,6 +30,7 @@ const GATHERING: Duration = Duration::from_millis(100);
 /// The most by which the deadlines of the renewals in one call differ. All of them wait until the latest.
 const DEADLINE_SPREAD_MAX: Duration = Duration::from_secs(1);
 
+#[doc(hidden)]
 impl Client {
     /// Restarts the timers of a lease once; `None` if it does not exist.
     ///

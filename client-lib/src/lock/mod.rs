@@ -1,6 +1,6 @@
-//! Locks and elections. [`conclave_consensus::clients::lock`] has the recipe, which is etcd's.
+//! Locks and elections, by the recipe of etcd's `concurrency` package, so that its clients and ours exclude each other.
 //!
-//! A `Contender` owns a lease and waits in line. Once it is first, it becomes a [`Lock`], or the [`Leadership`] of an
+//! A contender owns a lease and waits in line. Once it is first, it becomes a [`Lock`], or the [`Leadership`] of an
 //! election. Each has a lease of its own, so two tasks of one process exclude each other as two processes do.
 
 mod contender;
@@ -44,6 +44,7 @@ pub enum LockError {
     Removed,
 }
 
+/// # Lock and elect
 impl Client {
     /// Waits for the lock `name`, however long that takes. Contenders get it in the order of their arrival. If this
     /// process dies, the lock passes on after `ttl`. Dropping the future leaves the queue.

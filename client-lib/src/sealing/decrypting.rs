@@ -18,6 +18,7 @@ use crate::error::{ClientError, ErrorKind};
 /// The wait before a watch tries again to read a generation.
 const RETRY: Duration = Duration::from_millis(200);
 
+#[doc(hidden)]
 impl Client {
     /// Adds the plaintext to a proof that shows `stored` as a value of this key.
     ///

@@ -12,6 +12,7 @@ use crate::client::Client;
 use crate::error::ClientError;
 use crate::transaction::{Committed, Swapped};
 
+#[doc(hidden)]
 impl Client {
     /// The bytes that a write of this value stores: its envelope if the key lies under a seal, and otherwise the value. The
     /// envelope is different each time.
@@ -24,7 +25,6 @@ impl Client {
     }
 
     /// As [`Self::seal`], for several values in place.
-    #[doc(hidden)]
     pub async fn seal_each(&self, puts: Vec<(&[u8], &mut Vec<u8>)>) -> Result<(), ClientError> {
         let called = Instant::now();
         self.confirm_list(called).await?;

@@ -24,7 +24,6 @@ use crate::governance::GovernError;
 
 /// The result of [`Client::hand_out`].
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct HandedOut {
     /// The key files.
     pub files: Vec<PathBuf>,
@@ -32,6 +31,7 @@ pub struct HandedOut {
     pub disputed: Vec<String>,
 }
 
+#[doc(hidden)]
 impl Client {
     /// Writes the encryption keys of this owner's organization into a client's home, former ones too, with the seals that this
     /// home trusts. The client goes back to an earlier generation only if the owner has signed or accepted that.

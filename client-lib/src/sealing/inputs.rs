@@ -20,6 +20,7 @@ use crate::screening::check_unopened;
 /// The most envelopes that an error names.
 const LABELS_SHOWN_MAX: usize = 5;
 
+#[doc(hidden)]
 impl Client {
     /// Encrypts JSON for the recipients of a sealed prefix, as a part of a call. The envelope commits this client's organization
     /// to the value, for the subject `about`. This function returns a different envelope each time, so reuse the first envelope

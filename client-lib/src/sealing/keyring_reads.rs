@@ -23,6 +23,7 @@ use crate::crowded_out::ATTEMPTS_MAX;
 use crate::error::ClientError;
 use crate::in_force::ANNOUNCEMENT_TIME;
 
+#[doc(hidden)]
 impl Client {
     /// Reads the sealed prefixes. The list includes every change that was final before the call, unless the client uses stale reads.
     ///

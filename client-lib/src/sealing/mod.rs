@@ -1,6 +1,6 @@
 //! Values that only chosen organizations can read. They need cluster version 4.
 //!
-//! An owner seals a prefix for some recipients ([`Client::plan_seal`]). From then on every call of this library encrypts the values
+//! An owner seals a prefix for some recipients, with `conclave sealed`. From then on every call of this library encrypts the values
 //! that it writes there, and decrypts those that it reads, with the key that the client's home has. Replicas hold only envelopes.
 //!
 //! - A write fails with [`ErrorKind::Sealed`](crate::ErrorKind::Sealed) if the client cannot encrypt it, and nothing is sent. So
@@ -39,11 +39,16 @@ mod recipients;
 mod tests;
 
 pub use conclave_consensus::clients::client::secrets::decryption::Protection;
+#[doc(hidden)]
 pub use conclave_consensus::clients::sealing::Draft;
+#[doc(hidden)]
 pub use conclave_consensus::clients::sealing::inputs::Wrapped;
+#[doc(hidden)]
 pub use conclave_consensus::execution::governance::seals::{Generation, Recipient, Seal, Seals};
 pub use conclave_crypto::envelope::Opening;
+#[doc(hidden)]
 pub use handing_out::HandedOut;
+#[doc(hidden)]
 pub use owner::SealChange;
 
 use conclave_consensus::clients::client::secrets::decryption;
@@ -55,9 +60,12 @@ use std::time::Instant;
 use crate::client::Client;
 use crate::error::ClientError;
 
+/// # Seal values
+///
+/// The module [`sealing`](crate::sealing) has the rules.
 impl Client {
     /// The same client, which sends a value only if it is [sealed](crate::sealing) for no others than these organizations and its
-    /// own. The input of each call of an application then needs such an [envelope](Self::wrap). A second call can only narrow the readers.
+    /// own. The input of each call of an application then needs such an [envelope](Self::with_wrap). A second call can only narrow the readers.
     #[must_use]
     pub fn with_sealed_for(
         mut self,

@@ -20,7 +20,6 @@ use crate::governance::{GovernError, needs_version};
 
 /// A change of who can read a prefix.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum SealChange {
     /// Seals an empty prefix for the owner's organization and these recipients.
     Create(Vec<Signed<Recipient>>),
@@ -38,6 +37,7 @@ pub enum SealChange {
     TakeOver(Vec<Signed<Recipient>>),
 }
 
+#[doc(hidden)]
 impl Client {
     /// Prepares a change of a prefix, for [`Self::apply_seal`]. Nothing is sent yet, so the caller can check the recipients.
     ///

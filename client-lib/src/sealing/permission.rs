@@ -14,6 +14,7 @@ use std::time::Instant;
 use crate::client::Client;
 use crate::error::ClientError;
 
+#[doc(hidden)]
 impl Client {
     /// Fails as the cluster would if this client may not put one of these keys.
     pub(super) async fn check_permission(
@@ -56,7 +57,6 @@ impl Client {
     }
 
     /// The client's organization, which never changes; `None` for an owner.
-    #[doc(hidden)]
     pub async fn organization(&self, called: Instant) -> Result<Option<String>, ClientError> {
         let entry = match self.known_entry() {
             None => self.read_entry(called).await?,

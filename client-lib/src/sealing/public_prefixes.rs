@@ -5,9 +5,9 @@ use conclave_consensus::clients::sealing::Outgoing;
 use crate::client::Client;
 use crate::error::ClientError;
 
+#[doc(hidden)]
 impl Client {
     /// Whether the client withholds plain values outside its public prefixes.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_encryption_key(&self) -> bool {
         self.seal_state().has_key()

@@ -15,6 +15,7 @@ use crate::client::Client;
 use crate::error::ClientError;
 use crate::governance::{GovernError, needs_version};
 
+#[doc(hidden)]
 impl Client {
     /// The public encryption key of this owner's organization, for those who seal a prefix. With `next`, the organization gets
     /// another key, as it should after a client was revoked.

@@ -22,6 +22,6 @@ mod tests;
 mod withholding;
 mod wrapping;
 
-pub use crate::screening::{Declaration, Wrap};
+pub use crate::screening::Wrap;
 #[doc(hidden)]
-pub use crate::screening::{Demand, has_field, wrap_name};
+pub use crate::screening::{Declaration, Demand, has_field, wrap_name};

@@ -38,6 +38,7 @@ pub(super) struct ApplicationList<'c> {
     called: Instant,
 }
 
+#[doc(hidden)]
 impl Client {
     /// Reads the secret fields of an application's version in force. While it is suspended, they are those that the home remembers.
     ///
@@ -48,7 +49,6 @@ impl Client {
     }
 
     /// As [`Self::declaration`]; `None` if the application is suspended, and the home does not remember its samples.
-    #[doc(hidden)]
     pub async fn known_declaration(
         &self,
         application: &str,

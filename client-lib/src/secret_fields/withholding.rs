@@ -32,6 +32,7 @@ struct RemoteParser<'a> {
     input: Input,
 }
 
+#[doc(hidden)]
 impl Client {
     /// The same client, which sends inputs as they are, **even with plain values in secret fields**. That gets a receipt for the
     /// refusal of an input that the client would otherwise withhold.
@@ -42,7 +43,6 @@ impl Client {
     }
 
     /// The same client, which demands envelopes of these inputs.
-    #[doc(hidden)]
     #[must_use]
     pub fn demanding(mut self, demand: Demand) -> Self {
         self.policy.demand = demand;
@@ -50,7 +50,6 @@ impl Client {
     }
 
     /// The same client, with other words for how to wrap a field.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_remedy(mut self, remedy: fn(&str) -> String) -> Self {
         self.policy.remedy = remedy;

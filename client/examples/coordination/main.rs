@@ -9,8 +9,7 @@ mod lease;
 mod lock;
 mod watch;
 
-use conclave_client::Client;
-use conclave_config::home::client_config::ClientHome;
+use conclave_client_lib::{Client, ClientHome};
 use std::error::Error;
 
 const USAGE: &str = "expected HOME and one of watch, lease, lock and election";

@@ -1,11 +1,10 @@
 //! `conclave call`, `query` and `lookup`.
 
 use clap::Args;
-use conclave_client_lib::applications::{ApplicationError, Replied};
-use conclave_client_lib::client::Client;
 use conclave_client_lib::internal::check_idempotency_key;
 use conclave_client_lib::secret_fields::Demand;
 use conclave_client_lib::text::{printable, shown};
+use conclave_client_lib::{ApplicationError, Client, Replied};
 use conclave_config::ExitCode;
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::applications::{Failure as Reason, Kind};

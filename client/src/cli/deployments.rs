@@ -2,7 +2,7 @@
 
 use clap::Args;
 use conclave_application::{Forms, Input};
-use conclave_client_lib::client::Client;
+use conclave_client_lib::Client;
 use conclave_client_lib::secret_fields::Declaration;
 use conclave_client_lib::text::{printable, shown};
 use conclave_config::ExitCode;

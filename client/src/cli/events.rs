@@ -1,9 +1,8 @@
 //! `conclave events`.
 
 use clap::Args;
-use conclave_client_lib::EventError;
-use conclave_client_lib::client::Client;
 use conclave_client_lib::events::{EventId, Gap};
+use conclave_client_lib::{Client, EventError};
 use conclave_config::ExitCode;
 
 use super::common::{Common, closing, print_aside, while_read};

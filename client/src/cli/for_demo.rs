@@ -27,7 +27,7 @@ pub use super::view::demonstration::{
     Slide, Step,
 };
 
-use conclave_client_lib::client::Client;
+use conclave_client_lib::Client;
 use std::path::PathBuf;
 
 use super::import::Import;

@@ -1,9 +1,7 @@
 //! The output of commands: plain lines, tables or JSON.
 
-use conclave_client_lib::GovernError;
-use conclave_client_lib::error::ClientError;
 use conclave_client_lib::lock::LockError;
-use conclave_client_lib::store::CallFailure;
+use conclave_client_lib::{CallFailure, ClientError, GovernError};
 use conclave_config::program::streams::remarks;
 use conclave_config::program::terminal::for_terminal;
 use conclave_config::{ConfigError, ExitCode};

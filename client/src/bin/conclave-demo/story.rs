@@ -1,8 +1,8 @@
 //! The steps of the story. Each fault comes only after the replica that the last one hit has caught up.
 
+use conclave_client::Client;
 use conclave_client::cli::for_demo::{Cluster, Shape, Writers};
 use conclave_client::cli::output::Failure;
-use conclave_client::client::Client;
 use conclave_client::text::thousands;
 use conclave_config::home::bytes_below;
 use conclave_config::{ExitCode, Protocol};

@@ -1,6 +1,6 @@
 //! The light load that runs while the page tells the story: reports on the way of other shipments.
 
-use conclave_client::client::Client;
+use conclave_client::Client;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedRwLockWriteGuard, RwLock};

@@ -4,9 +4,7 @@
 //! of the run, on this process's monotonic clock. An operation whose outcome is unknown has no
 //! return: it may take effect at any later time.
 
-use conclave_client_lib::client::Client;
-use conclave_client_lib::error::ClientError;
-use conclave_client_lib::transaction::Swapped;
+use conclave_client_lib::{Client, ClientError, Swapped};
 use serde::Serialize;
 use std::fs::File;
 use std::io::{self, BufWriter, Write as _};

@@ -3,8 +3,7 @@
 //! Their keys follow from the admin's. A run that is interrupted leaves them registered, and the next one uses and revokes
 //! the same keys, so that they never fill the organization's quota.
 
-use conclave_client_lib::GovernError;
-use conclave_client_lib::client::Client;
+use conclave_client_lib::{Client, GovernError};
 use conclave_config::ExitCode;
 use conclave_config::home::client_config::ClientHome;
 use conclave_consensus::common::join::Join;

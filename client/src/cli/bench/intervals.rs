@@ -1,7 +1,7 @@
 //! The figures of each ten seconds of a measurement. They show a cluster that slows down as its ledger grows, which the
 //! averages of a long run hide.
 
-use conclave_client_lib::client::Client;
+use conclave_client_lib::Client;
 use conclave_client_lib::text::thousands;
 use serde::Serialize;
 use std::io::Write as _;

@@ -1,9 +1,7 @@
 //! Runs a load: closed loops, or an open one.
 
-use conclave_client_lib::applications::ApplicationError;
-use conclave_client_lib::client::Client;
-use conclave_client_lib::error::ClientError;
 use conclave_client_lib::internal::Signing;
+use conclave_client_lib::{ApplicationError, Client, ClientError};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;

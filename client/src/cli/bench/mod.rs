@@ -16,7 +16,7 @@ mod usage;
 pub(super) mod workload;
 
 use clap::Args;
-use conclave_client_lib::client::Client;
+use conclave_client_lib::Client;
 use conclave_client_lib::text::parse_duration;
 use conclave_config::ExitCode;
 use conclave_config::program::command_line::on_disk;

@@ -1,7 +1,7 @@
 //! The report of a measurement, with the conditions under which it was made.
 
 use clap::ValueEnum as _;
-use conclave_client_lib::client::Client;
+use conclave_client_lib::Client;
 use conclave_client_lib::text::thousands;
 use conclave_config::ExitCode;
 use conclave_consensus::common::quorum::Faults;

@@ -1,6 +1,6 @@
 //! The resources that the replicas and this client have used, from the replicas' status and from the system.
 
-use conclave_client_lib::client::Client;
+use conclave_client_lib::Client;
 use conclave_client_lib::internal::Signing;
 use conclave_consensus::agreement::engine::EngineStatus;
 use conclave_consensus::common::types::ReplicaId;

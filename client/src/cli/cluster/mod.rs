@@ -7,7 +7,7 @@ pub(in crate::cli) mod writers;
 
 pub mod proxy;
 
-use conclave_client_lib::client::Client;
+use conclave_client_lib::Client;
 use conclave_config::home::client_config::ClientHome;
 use conclave_config::{Algorithm, ExitCode};
 use conclave_consensus::clients::frames::client_wire::NodeStatus;

@@ -1,7 +1,6 @@
 //! A load that notes when each write was answered, so that a pause can be read off afterwards.
 
-use conclave_client_lib::client::Client;
-use conclave_client_lib::error::ClientError;
+use conclave_client_lib::{Client, ClientError};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

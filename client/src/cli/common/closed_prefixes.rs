@@ -1,6 +1,6 @@
 //! The prefixes under which no client may write.
 
-use conclave_client_lib::client::Client;
+use conclave_client_lib::Client;
 use conclave_consensus::common::version::ClusterVersion;
 
 use crate::cli::output::Failure;

@@ -1,9 +1,8 @@
 //! Makes the disclosure of a sealed value, or of a sealed input within a value.
 
 use clap::Args;
-use conclave_client_lib::client::Client;
-use conclave_client_lib::error::ClientError;
 use conclave_client_lib::sealing::Wrapped;
+use conclave_client_lib::{Client, ClientError};
 use conclave_consensus::clients::receipt::AnyReceipt;
 use conclave_crypto::envelope::is_marked;
 

@@ -56,7 +56,7 @@ impl Common {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_client_lib::error::ClientError;
+    use conclave_client_lib::ClientError;
 
     #[test]
     fn the_outcome_of_a_write_is_unknown_whenever_the_library_says_so() {

@@ -22,7 +22,7 @@ pub(crate) use streams::{
 
 use self::failure_kind::Unfinished;
 use clap::Args;
-use conclave_client_lib::client::Client;
+use conclave_client_lib::Client;
 use conclave_client_lib::text::{insert_bytes, parse_duration};
 use conclave_config::ExitCode;
 use conclave_config::client_key::{self, KeyAccess};

@@ -1,6 +1,6 @@
 //! Finds the observer that `--observer` names.
 
-use conclave_client_lib::client::Client;
+use conclave_client_lib::Client;
 use conclave_client_lib::internal::StoredMembers;
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::common::roster::{Learner, Stage};

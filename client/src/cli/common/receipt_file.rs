@@ -2,9 +2,8 @@
 
 use clap::Args;
 use conclave_client_lib::browse::Browser;
-use conclave_client_lib::client::Client;
 use conclave_client_lib::internal::retry_unavailable;
-use conclave_client_lib::transaction::Committed;
+use conclave_client_lib::{Client, Committed};
 use conclave_config::ExitCode;
 use conclave_config::program::streams::Destination;
 use conclave_consensus::clients::receipt::{AnyReceipt, CertifiedReceipt, Receipt};

@@ -1,7 +1,7 @@
 //! The option `--sealed-for` of the commands that send values.
 
 use clap::Args;
-use conclave_client_lib::client::Client;
+use conclave_client_lib::Client;
 use conclave_config::genesis::join_file::organization_name;
 
 /// The readers that a writer has named.

@@ -1,9 +1,8 @@
 //! How commands show the values of sealed prefixes.
 
-use conclave_client_lib::ClientError;
-use conclave_client_lib::client::Client;
 use conclave_client_lib::sealing::{Protection, Wrapped};
 use conclave_client_lib::text::insert_bytes;
+use conclave_client_lib::{Client, ClientError};
 use conclave_consensus::clients::sealing::inputs::{OPENED, envelopes_in, has_opened};
 use conclave_consensus::execution::kv::HasEntries;
 use conclave_consensus::execution::kv::call::Entry;

@@ -1,7 +1,7 @@
 //! The options for the secret fields of an application's input.
 
 use clap::Args;
-use conclave_client_lib::client::Client;
+use conclave_client_lib::Client;
 use conclave_client_lib::secret_fields::Wrap;
 use conclave_config::shell_word;
 use std::path::Path;

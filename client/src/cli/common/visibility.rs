@@ -1,7 +1,7 @@
 //! The options that say who may read the values that a command writes.
 
 use clap::Args;
-use conclave_client_lib::client::Client;
+use conclave_client_lib::Client;
 
 use super::sealed_for::SealedFor;
 

@@ -1,10 +1,9 @@
 //! `conclave lease`, with the commands and the lines of `etcdctl lease`.
 
 use clap::{Args, Subcommand};
-use conclave_client_lib::client::Client;
 use conclave_client_lib::lease::{Lease, TimeToLive};
-use conclave_client_lib::store::CallFailure;
 use conclave_client_lib::text::{insert_bytes, one_line, parse_duration, shown};
+use conclave_client_lib::{CallFailure, Client};
 use conclave_config::ExitCode;
 use conclave_consensus::execution::kv::call::{CallError, LeaseId};
 use serde_json::{Map, Value, json};

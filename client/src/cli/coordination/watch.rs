@@ -1,10 +1,9 @@
 //! `conclave watch`: prints the changes of keys as they happen, and runs a command for each, as `etcdctl watch` does.
 
 use clap::Args;
-use conclave_client_lib::client::Client;
 use conclave_client_lib::sealing::Protection;
 use conclave_client_lib::text::{insert_bytes, one_line};
-use conclave_client_lib::watch::{Changes, WatchError, Watcher};
+use conclave_client_lib::{Changes, Client, WatchError, Watcher};
 use conclave_config::ExitCode;
 use conclave_consensus::clients::client::watch::WatchOptions;
 use conclave_consensus::execution::kv::call::{Entry, Event, EventKind, KeyRange, Revision};

@@ -3,9 +3,8 @@
 //! Everybody sees an envelope, and can paste it into a value. If a copy opened it there, a partner who gets that copy would read a
 //! rival's secret. So an input belongs only under its own seal, or in a value that an application has stored.
 
-use conclave_client_lib::client::Client;
 use conclave_client_lib::sealing::Wrapped;
-use conclave_client_lib::{CallFailure, ClientError, GovernError};
+use conclave_client_lib::{CallFailure, Client, ClientError, GovernError};
 use conclave_consensus::clients::frames::page_wire::PageQuery;
 use conclave_consensus::clients::sealing::inputs::envelopes_in;
 use conclave_consensus::common::types::Sequence;

@@ -1,11 +1,10 @@
 //! Reads the keys of a copy. Its readers may be other people than the home's, so nothing is decrypted unless the user asks.
 
 use clap::Args;
-use conclave_client_lib::client::Client;
-use conclave_client_lib::listing::Pages;
+use conclave_client_lib::internal::Pages;
 use conclave_client_lib::sealing::{Protection, Wrapped};
 use conclave_client_lib::text::shown;
-use conclave_client_lib::{ClientError, ErrorKind};
+use conclave_client_lib::{Client, ClientError, ErrorKind};
 use conclave_consensus::clients::frames::page_wire::PageQuery;
 use conclave_consensus::clients::sealing::inputs::{envelopes_in, has_opened};
 use conclave_consensus::execution::kv::call::{Entry, KeyRange, Range, Revision};

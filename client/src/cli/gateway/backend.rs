@@ -1,10 +1,8 @@
 //! The cluster as the gateway needs it, implemented with [`Client`].
 
-use conclave_client_lib::client::Client;
-use conclave_client_lib::error::ClientError;
+use conclave_client_lib::internal::{WatchControl, WatchStream};
 use conclave_client_lib::lease::{self, Lease};
-use conclave_client_lib::store::Called;
-use conclave_client_lib::watch::{WatchControl, WatchStream};
+use conclave_client_lib::{Called, Client, ClientError};
 use conclave_consensus::clients::client::watch::{Update, WatchId, WatchOptions};
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::common::outcome::Refusal;

@@ -1,7 +1,6 @@
 //! Turns a failed call into the error of etcd's API.
 
-use conclave_client_lib::error::{ClientError, ErrorKind};
-use conclave_client_lib::store::CallFailure;
+use conclave_client_lib::{CallFailure, ClientError, ErrorKind};
 use conclave_consensus::common::outcome::Refusal;
 use conclave_consensus::execution::kv::call::CallError;
 use conclave_etcd::ClusterError;

@@ -1,9 +1,8 @@
 //! Checks `--namespace` against the seals and the gateway's prefix. The gateway also starts while the cluster is down, so a write
 //! may come before the check, and then waits for it.
 
-use conclave_client_lib::client::Client;
-use conclave_client_lib::error::ClientError;
 use conclave_client_lib::sealing::Seals;
+use conclave_client_lib::{Client, ClientError};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 

@@ -1,9 +1,7 @@
 //! Logs why a write was refused for lack of a permission or a key. etcd's error has a fixed text, which names nothing.
 
-use conclave_client_lib::client::Client;
-use conclave_client_lib::error::ErrorKind;
-use conclave_client_lib::store::CallFailure;
 use conclave_client_lib::text::cell;
+use conclave_client_lib::{CallFailure, Client, ErrorKind};
 use conclave_consensus::common::outcome::Refusal;
 use conclave_consensus::execution::kv::call::{Call, CallError, Op};
 use conclave_etcd::ClusterError;

@@ -1,7 +1,7 @@
 //! `conclave anchor`: adds anchors for the blocks from before the switch to cluster version 3.
 
+use conclave_client_lib::Client;
 use conclave_client_lib::browse::{BrowseError, Browser, Unanchored};
-use conclave_client_lib::client::Client;
 use conclave_config::ExitCode;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::common::version::ClusterVersion;

@@ -1,9 +1,7 @@
 //! Requests of governance, with a sentence and an exit code for each way in which the cluster refuses them.
 
-use conclave_client_lib::client::Client;
-use conclave_client_lib::error::ClientError;
 use conclave_client_lib::text::shown;
-use conclave_client_lib::{GovernError, Governed};
+use conclave_client_lib::{Client, ClientError, GovernError, Governed};
 use conclave_config::ExitCode;
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::common::version::ClusterVersion;

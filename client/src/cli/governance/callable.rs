@@ -2,7 +2,7 @@
 
 use clap::Args;
 use conclave_application::host::is_valid_name;
-use conclave_client_lib::client::Client;
+use conclave_client_lib::Client;
 use conclave_config::ExitCode;
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::common::version::ClusterVersion;

@@ -2,7 +2,7 @@
 
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use clap::{Args, Subcommand};
-use conclave_client_lib::client::Client;
+use conclave_client_lib::Client;
 use conclave_client_lib::internal::is_confined;
 use conclave_client_lib::text::{insert_bytes, shown};
 use conclave_config::ExitCode;

@@ -1,8 +1,8 @@
 //! The precaution before a vote to configure an application: a dry run on the present rows.
 
 use conclave_application::Input;
+use conclave_client_lib::Client;
 use conclave_client_lib::applications::reason_with;
-use conclave_client_lib::client::Client;
 use conclave_config::ExitCode;
 use conclave_consensus::execution::applications::Failure as Reason;
 use conclave_consensus::execution::governance::extended::{ListedMotion, Motion};

@@ -1,6 +1,6 @@
 //! The effects that a vote has on seals, events and other proposals, which its own words do not show.
 
-use conclave_client_lib::client::Client;
+use conclave_client_lib::Client;
 use conclave_config::ExitCode;
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::applications::{Advice, Failure as Reason, Inquiry};

@@ -1,7 +1,7 @@
 //! The steps that every deciding command shares: open the receipt's file, send, write the receipt, print the result.
 
+use conclave_client_lib::Client;
 use conclave_client_lib::applications::reason;
-use conclave_client_lib::client::Client;
 use conclave_config::Attribution;
 use conclave_config::ExitCode;
 use conclave_consensus::agreement::evidence::Proven;

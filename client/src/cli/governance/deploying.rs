@@ -1,6 +1,7 @@
 //! The precautions before a vote that puts an application's code into force.
 
-use conclave_client_lib::client::{Client, ReplicaStatus};
+use conclave_client_lib::Client;
+use conclave_client_lib::internal::ReplicaStatus;
 use conclave_client_lib::text::printable;
 use conclave_config::ExitCode;
 use conclave_consensus::common::types::ReplicaId;

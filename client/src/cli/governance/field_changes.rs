@@ -1,7 +1,7 @@
 //! Finds the changes that an upgrade makes to secret fields. Each of them can publish a value, so a vote for it needs an option.
 
 use conclave_application::Forms;
-use conclave_client_lib::client::Client;
+use conclave_client_lib::Client;
 use conclave_client_lib::secret_fields::Declaration;
 use conclave_consensus::execution::applications::{Advice, Inquiry};
 use conclave_consensus::execution::governance::{Deploy, Overview};

@@ -1,7 +1,7 @@
 //! `conclave members`: the replicas of the genesis or of the running cluster, and the members file.
 
 use clap::Args;
-use conclave_client_lib::client::Client;
+use conclave_client_lib::Client;
 use conclave_config::home::client_config::ClientConfig;
 use conclave_config::home::members_file::MembersFile;
 use conclave_config::home::node_config::{self, NodeConfig};

@@ -3,7 +3,7 @@
 //! The replica signs its key and addresses, but whoever relays that file can complete it with any keys. The holders of those keys
 //! would cast the organization's vote, and write in its name.
 
-use conclave_client_lib::client::Client;
+use conclave_client_lib::Client;
 use conclave_client_lib::text::printable;
 use conclave_config::ExitCode;
 use conclave_consensus::execution::governance::Motion;

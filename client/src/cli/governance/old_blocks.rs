@@ -1,7 +1,8 @@
 //! Keeps a vote from removing the only replica that has some of the old blocks. A newcomer votes as soon as it has the state, and
 //! may need days for the blocks below it.
 
-use conclave_client_lib::client::{Client, ReplicaStatus};
+use conclave_client_lib::Client;
+use conclave_client_lib::internal::ReplicaStatus;
 use conclave_config::ExitCode;
 use conclave_consensus::common::types::{ReplicaId, Sequence};
 use conclave_consensus::execution::governance::{Governance, Overview, Seating, Step};

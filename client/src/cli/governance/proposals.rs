@@ -1,7 +1,7 @@
 //! `conclave proposals`, `approve` and `withdraw`.
 
 use clap::Args;
-use conclave_client_lib::client::Client;
+use conclave_client_lib::Client;
 use conclave_config::ExitCode;
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::execution::governance::{Operation, Overview, extended};

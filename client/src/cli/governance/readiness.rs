@@ -2,7 +2,8 @@
 //!
 //! A replica may lie here. That only blocks changes of other voters, as its silence would, and `--force` overrides it.
 
-use conclave_client_lib::client::{Client, ReplicaStatus};
+use conclave_client_lib::Client;
+use conclave_client_lib::internal::ReplicaStatus;
 use conclave_client_lib::text::printable_start;
 use conclave_config::ExitCode;
 use conclave_consensus::agreement::engine::ReplicaRole;

@@ -1,10 +1,9 @@
 //! `conclave recover`: writes the keys of an earlier cluster, for which the owners have voted.
 
 use clap::Args;
-use conclave_client_lib::GovernError;
-use conclave_client_lib::client::Client;
 use conclave_client_lib::sealing::Generation;
 use conclave_client_lib::text::shown;
+use conclave_client_lib::{Client, GovernError};
 use conclave_config::files::write_whole;
 use conclave_config::{ExitCode, bounded, shell_word};
 use conclave_consensus::execution::governance::{

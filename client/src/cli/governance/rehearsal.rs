@@ -4,8 +4,8 @@
 
 use conclave_application::host::{Environment, Invocation, Rows, Visitor, Writes};
 use conclave_application::{Input, Refused, fuel};
+use conclave_client_lib::Client;
 use conclave_client_lib::applications::reason_with;
-use conclave_client_lib::client::Client;
 use conclave_client_lib::text::printable;
 use conclave_config::ExitCode;
 use conclave_consensus::common::version::ClusterVersion;

@@ -1,7 +1,8 @@
 //! `conclave replica`: the changes that a replica's owner makes without a vote.
 
 use clap::{ArgGroup, Args, ValueEnum};
-use conclave_client_lib::client::{Client, ReplicaStatus};
+use conclave_client_lib::Client;
+use conclave_client_lib::internal::ReplicaStatus;
 use conclave_client_lib::text::shown;
 use conclave_config::genesis::join_file;
 use conclave_config::{Address, ExitCode};

@@ -4,8 +4,8 @@
 //! imported rows nobody would notice that one, so the rows are grouped by their authors.
 
 use clap::Args;
+use conclave_client_lib::Client;
 use conclave_client_lib::browse::Browser;
-use conclave_client_lib::client::Client;
 use conclave_client_lib::text::{cell, shown};
 use conclave_config::ExitCode;
 use conclave_config::home::client_config::ClientHome;

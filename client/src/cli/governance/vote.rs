@@ -1,6 +1,6 @@
 //! Proposing and approving. Each takes two steps, so that the owner can read the warnings before the vote is sent.
 
-use conclave_client_lib::client::Client;
+use conclave_client_lib::Client;
 use conclave_config::ExitCode;
 use conclave_consensus::agreement::evidence::Proven;
 use conclave_consensus::common::join::Join;

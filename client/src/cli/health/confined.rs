@@ -1,6 +1,6 @@
 //! Finds the clients of this home's organization that may write only some of its keys, but call every application in its name.
 
-use conclave_client_lib::client::Client;
+use conclave_client_lib::Client;
 use conclave_client_lib::internal::is_confined;
 use conclave_client_lib::text::shown;
 use conclave_consensus::common::membership::ClientEntry;

@@ -3,7 +3,7 @@
 //! That a quorum runs is not enough: a replica whose link to the others is cut still replies to clients, and may still
 //! call itself a backup.
 
-use conclave_client_lib::client::ReplicaStatus;
+use conclave_client_lib::internal::ReplicaStatus;
 use conclave_consensus::agreement::engine::ReplicaRole;
 use conclave_consensus::clients::frames::client_wire::NodeStatus;
 use conclave_consensus::common::quorum::{Faults, Quorums};

@@ -1,8 +1,8 @@
 //! The part of `status` and `doctor` about the cluster as a whole: its version, the operators' consents, learners, open
 //! proposals, pending changes and owner notices.
 
-use conclave_client_lib::client::{Client, ReplicaStatus};
-use conclave_client_lib::internal::version_3_height;
+use conclave_client_lib::Client;
+use conclave_client_lib::internal::{ReplicaStatus, version_3_height};
 use conclave_config::date;
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::common::quorum::Quorums;

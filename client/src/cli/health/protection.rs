@@ -1,8 +1,8 @@
 //! Finds out whether a home is protected against a collusion of the other replicas.
 
 use super::findings::{Finding, Severity, names};
-use conclave_client_lib::client::{Client, ReplicaStatus};
-use conclave_client_lib::internal::{former_own_replicas, why_no_own_replica_votes};
+use conclave_client_lib::Client;
+use conclave_client_lib::internal::{ReplicaStatus, former_own_replicas, why_no_own_replica_votes};
 use serde_json::{Value, json};
 
 /// The protection of one home.

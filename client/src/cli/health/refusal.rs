@@ -1,7 +1,6 @@
 //! Explains why the replicas refuse this home's key. The handshake gives no reason, but the home does.
 
-use conclave_client_lib::client::ReplicaStatus;
-use conclave_client_lib::internal::proven_height;
+use conclave_client_lib::internal::{ReplicaStatus, proven_height};
 
 use super::findings::{Finding, Severity, names};
 use crate::cli::common::Common;

@@ -1,9 +1,8 @@
 //! Finds the sealed prefixes that this home should be able to use but cannot, and those that a replaced key or an expelled
 //! organization can still read.
 
-use conclave_client_lib::client::Client;
-use conclave_client_lib::error::{ClientError, ErrorKind};
 use conclave_client_lib::sealing::{Generation, Recipient, Seals};
+use conclave_client_lib::{Client, ClientError, ErrorKind};
 use conclave_config::home::seals_file::SealsFile;
 use conclave_consensus::execution::governance::{Organization, Overview};
 

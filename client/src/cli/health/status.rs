@@ -1,7 +1,7 @@
 //! `conclave status`.
 
 use clap::Args;
-use conclave_client_lib::client::ReplicaStatus;
+use conclave_client_lib::internal::ReplicaStatus;
 use conclave_client_lib::text::shown;
 use conclave_config::{Algorithm, ExitCode, date};
 use conclave_consensus::clients::frames::client_wire::{LastSuspicion, NodeStatus};

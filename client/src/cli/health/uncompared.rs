@@ -1,7 +1,7 @@
 //! Finds the replicas that have executed a certified block without making a checkpoint there, as on another branch of a fork. Their
 //! ledgers cannot be compared with the others.
 
-use conclave_client_lib::client::ReplicaStatus;
+use conclave_client_lib::internal::ReplicaStatus;
 use conclave_consensus::common::types::{ReplicaId, Sequence};
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! Judges from the replicas' status whether a quorum works together, and how far it has come.
 
-use conclave_client_lib::client::ReplicaStatus;
+use conclave_client_lib::internal::ReplicaStatus;
 use conclave_config::ExitCode;
 use conclave_consensus::agreement::engine::ReplicaRole;
 use conclave_consensus::clients::frames::client_wire::NodeStatus;

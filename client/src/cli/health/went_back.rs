@@ -1,7 +1,6 @@
 //! Finds out whether the ledger has lost blocks that were proven to this home.
 
-use conclave_client_lib::client::ReplicaStatus;
-use conclave_client_lib::internal::proven_height;
+use conclave_client_lib::internal::{ReplicaStatus, proven_height};
 
 use super::findings::{Finding, Severity};
 use crate::cli::common::Common;

@@ -1,6 +1,7 @@
 //! `conclave import --dry-run`. It also works while the cluster is unreachable, and then checks only the file.
 
-use conclave_client_lib::client::{Client, transaction_bytes_max};
+use conclave_client_lib::Client;
+use conclave_client_lib::internal::transaction_bytes_max;
 use conclave_client_lib::sealing::Seals;
 use conclave_client_lib::text::{insert_bytes, thousands};
 use conclave_config::ExitCode;

@@ -14,11 +14,9 @@ mod tests;
 pub(super) use input::is_progress;
 
 use clap::Args;
-use conclave_client_lib::client::Client;
-use conclave_client_lib::error::ClientError;
 use conclave_client_lib::sealing::Seals;
 use conclave_client_lib::text::{shown, thousands};
-use conclave_client_lib::transaction::Committed;
+use conclave_client_lib::{Client, ClientError, Committed};
 use conclave_config::ExitCode;
 use conclave_consensus::common::membership::Limits;
 use conclave_consensus::execution::kv::Transaction;

@@ -10,8 +10,7 @@
 //! one again when its own answer came, that transaction would arrive behind a later one and make it fail in turn, until
 //! the end of the file.
 
-use conclave_client_lib::error::{ClientError, ErrorKind};
-use conclave_client_lib::transaction::Committed;
+use conclave_client_lib::{ClientError, Committed, ErrorKind};
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::kv::{
     Compare, Operation, OperationResult, Relation, Target, Transaction,

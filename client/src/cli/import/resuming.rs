@@ -1,6 +1,6 @@
 //! How an import finds its progress key, and the record at which it continues.
 
-use conclave_client_lib::client::Client;
+use conclave_client_lib::Client;
 use conclave_client_lib::text::thousands;
 use conclave_consensus::clients::frames::page_wire::PageQuery;
 use conclave_consensus::execution::kv::call::{Entry, KeyRange, Range};

@@ -3,10 +3,8 @@
 //! The import's progress digest is public, so it hides the values under the seals that the import knows. Exactly those
 //! values are encrypted, and a write under a prefix that was sealed later fails.
 
-use conclave_client_lib::client::Client;
-use conclave_client_lib::error::ClientError;
 use conclave_client_lib::sealing::{Seal, Seals};
-use conclave_client_lib::transaction::Committed;
+use conclave_client_lib::{Client, ClientError, Committed};
 use conclave_consensus::execution::kv::{HasValues as _, OperationResult, Target, Transaction};
 use conclave_crypto::Digest;
 use conclave_records::ParsedRecord;

@@ -1,8 +1,8 @@
 //! `conclave cas`.
 
 use clap::Args;
+use conclave_client_lib::Swapped;
 use conclave_client_lib::text::insert_bytes;
-use conclave_client_lib::transaction::Swapped;
 use conclave_config::ExitCode;
 use serde_json::{Map, Value};
 use std::ffi::OsString;

@@ -1,8 +1,7 @@
 //! `conclave compact`.
 
 use clap::Args;
-use conclave_client_lib::error::ClientError;
-use conclave_client_lib::store::CallFailure;
+use conclave_client_lib::{CallFailure, ClientError};
 use conclave_config::ExitCode;
 use conclave_consensus::common::outcome::Refusal;
 use conclave_consensus::execution::kv::call::{Call, CallError, Revision};

@@ -1,7 +1,7 @@
 //! `conclave delete`.
 
 use clap::Args;
-use conclave_client_lib::client::Client;
+use conclave_client_lib::Client;
 use conclave_client_lib::text::{escaped, insert_bytes, thousands};
 use conclave_config::ExitCode;
 use conclave_consensus::execution::kv::{Operation, OperationResult, Transaction, prefix_end};

@@ -3,11 +3,10 @@
 mod past;
 
 use clap::{Args, ValueEnum};
-use conclave_client_lib::client::Client;
 use conclave_client_lib::script::range_end;
 use conclave_client_lib::sealing::Protection;
-use conclave_client_lib::store::CallFailure;
 use conclave_client_lib::text::one_line;
+use conclave_client_lib::{CallFailure, Client};
 use conclave_config::ExitCode;
 use conclave_config::program::streams::is_standard_output;
 use conclave_consensus::clients::frames::page_wire::PageQuery;

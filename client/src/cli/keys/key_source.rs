@@ -2,13 +2,9 @@
 //! receipt, by one transaction for each page.
 
 use conclave_client_lib::browse::{BrowseError, Browser};
-use conclave_client_lib::client::Client;
-use conclave_client_lib::error::ClientError;
-use conclave_client_lib::internal::retry_unavailable;
-use conclave_client_lib::listing;
+use conclave_client_lib::internal::{self, retry_unavailable};
 use conclave_client_lib::sealing::Protection;
-use conclave_client_lib::store::CallFailure;
-use conclave_client_lib::transaction::Committed;
+use conclave_client_lib::{CallFailure, Client, ClientError, Committed};
 use conclave_consensus::clients::client::page_reader::Paged;
 use conclave_consensus::clients::frames::page_wire::{PageEntry, PageQuery};
 use conclave_consensus::clients::receipt::AnyReceipt;
@@ -24,7 +20,7 @@ use crate::cli::common::{entry_json, sealed_values};
 pub(crate) enum KeySource<'a> {
     Transactions(Pages<'a>),
     AtRevision {
-        pages: listing::Pages<'a>,
+        pages: internal::Pages<'a>,
         /// The most keys that are still to be returned.
         left: usize,
         /// Whether the rest of the keys may be read at a newer revision if this one is compacted.

@@ -1,8 +1,6 @@
 //! Reads a range in pages, because one answer carries at most 1 MiB.
 
-use conclave_client_lib::client::Client;
-use conclave_client_lib::error::ClientError;
-use conclave_client_lib::transaction::Committed;
+use conclave_client_lib::{Client, ClientError, Committed};
 use conclave_consensus::execution::kv::{KeyValue, prefix_end};
 
 /// The keys of a range that are still to be read.

@@ -1,9 +1,8 @@
 //! `conclave put`.
 
 use clap::Args;
-use conclave_client_lib::client::Client;
-use conclave_client_lib::error::ClientError;
 use conclave_client_lib::text::insert_bytes;
+use conclave_client_lib::{Client, ClientError};
 use conclave_config::ExitCode;
 use conclave_consensus::execution::kv::call::{self, LeaseId, OpResult, PutLease, Response};
 use serde_json::{Map, Value};

@@ -1,8 +1,7 @@
 //! Moves a table from one revision of the ledger to a later one: by a watch where it can, and otherwise by a listing.
 
 use conclave_client_lib::browse::Browser;
-use conclave_client_lib::client::Client;
-use conclave_client_lib::{WatchError, WatchOptions, Watcher};
+use conclave_client_lib::{Client, WatchError, WatchOptions, Watcher};
 use conclave_config::ExitCode;
 use conclave_consensus::clients::frames::page_wire::Tip;
 use conclave_consensus::clients::sealing::inputs::envelopes_in;

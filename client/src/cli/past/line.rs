@@ -1,9 +1,8 @@
 //! One change or one row of the past, as commands and routes show it.
 
-use conclave_client_lib::ClientError;
-use conclave_client_lib::client::Client;
 use conclave_client_lib::sealing::Protection;
 use conclave_client_lib::text::cell;
+use conclave_client_lib::{Client, ClientError};
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::applications::{EventHead, EventId, EventRecord};
 use conclave_consensus::execution::kv::call::{Entry, PutLease};

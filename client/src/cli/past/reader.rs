@@ -1,8 +1,8 @@
 //! Turns dates into blocks, and fetches the pages of a selection from replicas or from an archive.
 
 use conclave_archive::{Archive, ArchiveError};
+use conclave_client_lib::Client;
 use conclave_client_lib::browse::{Browser, Located, Mark, Moment};
-use conclave_client_lib::client::Client;
 use conclave_config::ExitCode;
 use conclave_consensus::clients::frames::past_wire::CHANGES_MAX;
 use conclave_consensus::common::types::{Sequence, Timestamp};

@@ -4,8 +4,8 @@
 //! genesis.
 
 use clap::{Args, Subcommand};
+use conclave_client_lib::Client;
 use conclave_client_lib::browse::{BrowseError, Browser};
-use conclave_client_lib::client::Client;
 use conclave_client_lib::text::shown;
 use conclave_config::home::node_config::{FILE_NAME, NodeConfig};
 use conclave_config::{Attribution, ExitCode, Protocol, genesis};

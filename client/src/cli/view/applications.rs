@@ -3,7 +3,7 @@
 use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
-use conclave_client_lib::client::Client;
+use conclave_client_lib::Client;
 use conclave_client_lib::events::Event;
 use conclave_client_lib::text::printable;
 use conclave_config::program::terminal::for_terminal;

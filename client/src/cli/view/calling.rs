@@ -3,11 +3,10 @@
 use axum::Json;
 use axum::extract::State;
 use conclave_application::Input;
-use conclave_client_lib::ClientError;
-use conclave_client_lib::applications::{ApplicationError, Replied, reason};
-use conclave_client_lib::client::Client;
+use conclave_client_lib::applications::reason;
 use conclave_client_lib::secret_fields::{Declaration, Wrap, has_field};
 use conclave_client_lib::text::printable;
+use conclave_client_lib::{ApplicationError, Client, ClientError, Replied};
 use conclave_config::program::terminal::for_terminal;
 use conclave_consensus::common::outcome::Refusal;
 use conclave_consensus::execution::applications::{Failure, Kind};

@@ -1,7 +1,7 @@
 //! Asks the replicas for their status while a browser shows the page, and sends it a picture of each round of replies.
 
 use axum::response::sse::Event;
-use conclave_client_lib::client::Client;
+use conclave_client_lib::Client;
 use futures_util::stream::{self, Stream};
 use std::convert::Infallible;
 use std::sync::Arc;

@@ -2,8 +2,9 @@
 //! before this client has fetched and verified an evidence file. Even then it does so only if the [`Verdict`] is "guilty", and
 //! the genesis gives the key to that organization.
 
+use conclave_client_lib::Client;
 use conclave_client_lib::browse::Browser;
-use conclave_client_lib::client::{Client, ReplicaStatus};
+use conclave_client_lib::internal::ReplicaStatus;
 use conclave_client_lib::text::to_base64;
 use conclave_config::{Attribution, Protocol};
 use conclave_consensus::agreement::evidence::{

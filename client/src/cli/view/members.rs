@@ -3,7 +3,7 @@
 use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use conclave_client_lib::client::Client;
+use conclave_client_lib::Client;
 use conclave_consensus::common::membership::Member;
 use conclave_consensus::common::types::ClientId;
 use conclave_consensus::execution::governance::{

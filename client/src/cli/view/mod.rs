@@ -45,7 +45,7 @@ mod tables;
 mod timeline;
 
 use clap::Args;
-use conclave_client_lib::client::Client;
+use conclave_client_lib::Client;
 use conclave_config::ExitCode;
 use conclave_config::home::client_config::ClientHome;
 use std::net::SocketAddr;

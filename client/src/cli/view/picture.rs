@@ -1,7 +1,7 @@
 //! Combines the replicas' status into one picture: a JSON document with the verdict, the ring and the charts' figures.
 
 use super::liars::Proofs;
-use conclave_client_lib::client::ReplicaStatus;
+use conclave_client_lib::internal::ReplicaStatus;
 use conclave_consensus::clients::frames::client_wire::NodeStatus;
 use conclave_consensus::common::roster::Stage;
 use conclave_consensus::common::types::ReplicaId;

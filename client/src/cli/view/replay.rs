@@ -4,7 +4,7 @@
 use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use conclave_client_lib::client::ReplicaStatus;
+use conclave_client_lib::internal::ReplicaStatus;
 use conclave_consensus::clients::frames::client_wire::{SlotHistory, StatusDetails};
 use conclave_consensus::common::membership::Role;
 use serde::Deserialize;

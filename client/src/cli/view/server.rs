@@ -16,7 +16,7 @@ use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use conclave_client_lib::client::Client;
+use conclave_client_lib::Client;
 use conclave_config::ExitCode;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_http::{Limits, fitting_connections, offload, serve_port};

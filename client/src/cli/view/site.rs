@@ -2,7 +2,7 @@
 
 use axum::Json;
 use axum::response::{IntoResponse, Response};
-use conclave_client_lib::client::Client;
+use conclave_client_lib::Client;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::fmt::Display;

@@ -6,7 +6,7 @@ use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use axum::response::IntoResponse;
 use axum::routing::post;
 use axum::{Json, Router};
-use conclave_client_lib::client::Client;
+use conclave_client_lib::Client;
 use conclave_consensus::clients::client::page_reader::Paged;
 use conclave_consensus::clients::frames::page_wire::PageQuery;
 use conclave_consensus::execution::kv::call::{KeyRange, Range, Revision};

@@ -4,7 +4,7 @@
 //! adds three to a write, then three messages follow each other. The time for signatures and syncs cancels out, since
 //! it is the same at both delays.
 
-use conclave_client_lib::client::Client;
+use conclave_client_lib::Client;
 use conclave_config::ExitCode;
 use std::path::Path;
 use std::time::{Duration, Instant};

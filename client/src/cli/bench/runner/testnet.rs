@@ -1,6 +1,6 @@
 //! A new cluster of Conclave for one run, and its measurement under the load of `conclave bench`.
 
-use conclave_client_lib::client::Client;
+use conclave_client_lib::Client;
 use conclave_config::home::client_config::ClientHome;
 use conclave_config::home::consent_file::ConsentFile;
 use conclave_config::home::node_config::{NodeConfig, NodeHome};

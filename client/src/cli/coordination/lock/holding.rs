@@ -1,13 +1,11 @@
 //! The life of a lock on the command line: the wait, the command that runs under it, and the release.
 
 use clap::Args;
-use conclave_client_lib::client::Client;
-use conclave_client_lib::error::ClientError;
 use conclave_client_lib::internal::since_boot;
 use conclave_client_lib::lease::Lease;
 use conclave_client_lib::lock::{Contender, Lock, LockError};
-use conclave_client_lib::store::CallFailure;
 use conclave_client_lib::text::shown;
+use conclave_client_lib::{CallFailure, Client, ClientError};
 use conclave_config::ExitCode;
 use conclave_system::process::{argument, exit_code};
 use std::ffi::{OsStr, OsString};

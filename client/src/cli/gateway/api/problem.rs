@@ -1,8 +1,8 @@
 //! The errors of Conclave's own routes.
 
 use axum::http::StatusCode;
+use conclave_client_lib::ClientError;
 use conclave_client_lib::browse::BrowseError;
-use conclave_client_lib::error::ClientError;
 use conclave_consensus::common::outcome::Refusal;
 use conclave_etcd::{OwnResponse, WriteOutcome};
 

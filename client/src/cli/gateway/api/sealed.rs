@@ -1,7 +1,7 @@
 //! The parameters and routes that wrap and open sealed inputs.
 
 use bytes::Bytes;
-use conclave_client_lib::client::Client;
+use conclave_client_lib::Client;
 use conclave_client_lib::secret_fields::Demand;
 use conclave_http::offload;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};

@@ -1,7 +1,7 @@
 //! `conclave sealed create`, `add`, `remove` and `renew`, each of which gives a prefix a new generation.
 
 use clap::{ArgGroup, Args};
-use conclave_client_lib::client::Client;
+use conclave_client_lib::Client;
 use conclave_client_lib::sealing::{Draft, Recipient, SealChange};
 use conclave_config::genesis::join_file;
 use conclave_consensus::execution::governance::Denial;

@@ -1,8 +1,7 @@
 //! `conclave sealed wrap` and `open`.
 
 use clap::Args;
-use conclave_client_lib::client::Client;
-use conclave_client_lib::error::ClientError;
+use conclave_client_lib::{Client, ClientError};
 use conclave_config::bounded::{Limit, Limited};
 use conclave_config::text::Utf8Text;
 use conclave_consensus::clients::sealing::inputs::{OPENED, envelopes_in};

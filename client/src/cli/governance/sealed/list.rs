@@ -1,6 +1,6 @@
 //! `conclave sealed list`, and the form in which all these commands show recipients.
 
-use conclave_client_lib::client::Client;
+use conclave_client_lib::Client;
 use conclave_client_lib::sealing::{Generation, Recipient};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::{Value, json};

@@ -8,7 +8,7 @@ mod partners;
 mod recipient;
 
 use clap::{Args, Subcommand};
-use conclave_client_lib::client::Client;
+use conclave_client_lib::Client;
 use conclave_client_lib::sealing::HandedOut;
 use conclave_config::client_key::Passphrase;
 use conclave_config::home::client_config::ClientConfig;

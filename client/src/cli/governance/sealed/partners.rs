@@ -1,7 +1,7 @@
 //! The recipients that an owner names by files, by `--for`, or by both.
 
 use clap::Args;
-use conclave_client_lib::client::Client;
+use conclave_client_lib::Client;
 use conclave_client_lib::sealing::Recipient;
 use conclave_config::genesis::join_file::organization_name;
 use conclave_config::home::recipient_file;

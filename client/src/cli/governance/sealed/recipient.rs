@@ -1,6 +1,6 @@
 //! `conclave sealed recipient`, which also replaces an organization's encryption key.
 
-use conclave_client_lib::client::Client;
+use conclave_client_lib::Client;
 use conclave_client_lib::sealing::Recipient;
 use conclave_config::home::recipient_file;
 use conclave_consensus::common::version::ClusterVersion;

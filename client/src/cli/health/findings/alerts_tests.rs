@@ -3,7 +3,7 @@
 use super::tests::{details, healthy, said};
 use super::{Cluster, Severity, examine};
 use crate::cli::health::status::tests::row;
-use conclave_client_lib::client::ReplicaStatus;
+use conclave_client_lib::internal::ReplicaStatus;
 use conclave_config::Algorithm;
 use conclave_consensus::agreement::evidence::{Accusation, Subject};
 use conclave_consensus::common::dispute::Dispute;

@@ -1,6 +1,6 @@
 //! Compares what the ledger says of each replica with what its node and its peers report.
 
-use conclave_client_lib::client::ReplicaStatus;
+use conclave_client_lib::internal::ReplicaStatus;
 use conclave_consensus::clients::frames::client_wire::HomeStatus;
 use conclave_consensus::execution::governance::{Overview, Seating};
 use std::collections::BTreeMap;

@@ -1,6 +1,6 @@
 //! Findings about links that are too slow for the values that cross them, or too long.
 
-use conclave_client_lib::client::ReplicaStatus;
+use conclave_client_lib::internal::ReplicaStatus;
 use conclave_consensus::agreement::candidacy::{is_distant, quorum_ms};
 use conclave_consensus::agreement::engine::ReplicaRole;
 use conclave_consensus::clients::frames::client_wire::Transfer;

@@ -1,6 +1,6 @@
 //! Findings about the machines that replicas run on: clocks, disks and kernels.
 
-use conclave_client_lib::client::ReplicaStatus;
+use conclave_client_lib::internal::ReplicaStatus;
 use conclave_config::date;
 use conclave_consensus::common::types::Timestamp;
 use conclave_crypto::transport_limits::REPLICA_SOCKET_BUFFER;

@@ -13,7 +13,7 @@ mod machines;
 mod unfinished;
 mod writes;
 
-use conclave_client_lib::client::ReplicaStatus;
+use conclave_client_lib::internal::ReplicaStatus;
 use conclave_config::Algorithm;
 use conclave_consensus::agreement::engine::Reason;
 use conclave_consensus::clients::frames::client_wire::{NodeStatus, StatusDetails};

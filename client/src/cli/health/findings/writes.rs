@@ -1,6 +1,6 @@
 //! Finds out whether the cluster takes writes, and if not, what keeps it from that.
 
-use conclave_client_lib::client::ReplicaStatus;
+use conclave_client_lib::internal::ReplicaStatus;
 use conclave_consensus::agreement::engine::ReplicaRole;
 use conclave_consensus::clients::frames::client_wire::NodeStatus;
 

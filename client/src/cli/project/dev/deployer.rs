@@ -1,8 +1,8 @@
 //! The votes of all owners for each new build.
 
 use conclave_application::{Forms, Input};
+use conclave_client_lib::Client;
 use conclave_client_lib::applications::reason;
-use conclave_client_lib::client::Client;
 use conclave_client_lib::secret_fields::Declaration;
 use conclave_client_lib::text::printable;
 use conclave_config::shell_word;

@@ -1,7 +1,7 @@
 //! Shows the calls in each new block, with their results, writes and events.
 
+use conclave_client_lib::Client;
 use conclave_client_lib::browse::{BlockRequest, Browser};
-use conclave_client_lib::client::Client;
 use conclave_client_lib::events::EventRecord;
 use conclave_client_lib::internal::input_of;
 use conclave_client_lib::text::printable_start;

@@ -7,7 +7,7 @@ mod partners;
 mod source;
 
 use clap::Args;
-use conclave_client_lib::client::Client;
+use conclave_client_lib::Client;
 use conclave_config::home::client_config::ClientHome;
 use conclave_config::{ExitCode, dev_clock, shell_word};
 use conclave_system::signals::Hangups;

@@ -1,7 +1,7 @@
 //! The organizations of the throwaway cluster, and their seals.
 
 use clap::Args;
-use conclave_client_lib::client::Client;
+use conclave_client_lib::Client;
 use conclave_client_lib::sealing::SealChange;
 use conclave_client_lib::secret_fields::wrap_name;
 use conclave_client_lib::text::shown;
