@@ -4,7 +4,7 @@
 
 use encoding_rs::{Encoding, UTF_8};
 use encoding_rs_io::{DecodeReaderBytes, DecodeReaderBytesBuilder};
-use std::io::{self, Chain, Cursor, Read};
+use std::io::{self, BufReader, Chain, Cursor, Read};
 
 /// U+FFFD in UTF-8. A decoder writes it in place of malformed input.
 const REPLACEMENT: [u8; 3] = [0xef, 0xbf, 0xbd];
@@ -47,12 +47,16 @@ pub fn parse_encoding(label: &str) -> Result<&'static Encoding, String> {
 /// Reads a text as UTF-8 without a byte order mark. UTF-8 itself passes unchecked, so that the code which splits it into records can
 /// name the bad one. In any other encoding a U+FFFD fails with [`NotText`], because the decoder reports damage in no other way.
 pub struct Utf8Text<R = Box<dyn Read>> {
-    text: DecodeReaderBytes<Chain<Cursor<Vec<u8>>, R>, Vec<u8>>,
+    /// Buffered, because a read of less than four bytes would lose the decoder's last character.
+    text: BufReader<Decoder<R>>,
     is_decoded: bool,
     line: u64,
     /// The last bytes of decoded text, since a character may span two reads.
     last: [u8; 3],
 }
+
+/// Decodes the first bytes, which were searched for a mark, and then the rest.
+type Decoder<R> = DecodeReaderBytes<Chain<Cursor<Vec<u8>>, R>, Vec<u8>>;
 
 impl<R: Read> Utf8Text<R> {
     /// Reads `input` in the encoding of its byte order mark, or else in the `named` one, or else as UTF-8.
@@ -68,7 +72,12 @@ impl<R: Read> Utf8Text<R> {
             .utf8_passthru(true)
             .strip_bom(true)
             .build(Cursor::new(start).chain(input));
-        Ok(Self { text, is_decoded: encoding.is_some(), line: 1, last: [0; 3] })
+        Ok(Self {
+            text: BufReader::new(text),
+            is_decoded: encoding.is_some(),
+            line: 1,
+            last: [0; 3],
+        })
     }
 }
 
@@ -116,7 +125,7 @@ mod tests {
         let whole = Utf8Text::new(bytes, named).unwrap().read_to_end(&mut text);
         let whole = whole.map(|_| text).map_err(line);
         let trickled = Utf8Text::new(Trickle(bytes), named).unwrap();
-        let trickled = io::BufReader::with_capacity(1, trickled).bytes();
+        let trickled = BufReader::with_capacity(1, trickled).bytes();
         assert!(trickled.collect::<Result<Vec<_>, _>>().map_err(line) == whole);
         whole
     }
