@@ -3,8 +3,8 @@
 use crate::reading::Archive;
 use crate::segment::{ProvenSegment, top_above};
 use conclave_consensus::clients::receipt::{AnyReceipt, CertifiedReceipt, Receipt};
-use conclave_consensus::execution::ledger::results_tree;
-use conclave_consensus::execution::sessions::RequestPosition;
+use conclave_consensus::common::message::results_tree;
+use conclave_consensus::common::types::RequestPosition;
 
 impl Archive {
     /// The receipt of a request of this segment; `None` if it has no such request. It has the headers up to an anchor or a checkpoint.

@@ -5,8 +5,10 @@
 //! of all n replicas counts.
 
 use conclave_benches::put;
-use conclave_consensus::agreement::engine::{Checkpointed, Committed, Engine, Input, To};
-use conclave_consensus::agreement::pbft::{Pbft, PbftConfig};
+use conclave_consensus::agreement::byzantine::EngineConfig;
+use conclave_consensus::agreement::engine::{Engine, Input, To};
+use conclave_consensus::agreement::pbft::Pbft;
+use conclave_consensus::common::decision::{Checkpointed, Committed};
 use conclave_consensus::common::epoch_ends::EpochEnds;
 use conclave_consensus::common::membership::{
     ClientEntry, Genesis, Limits, Member, Membership, Role,
@@ -96,7 +98,7 @@ impl Network {
             now_ms: 0,
         };
         for member in &genesis.membership.members {
-            let config = PbftConfig {
+            let config = EngineConfig {
                 id: member.id,
                 key: std::sync::Arc::new(replica_key(member.id.0)),
                 genesis: genesis.clone(),

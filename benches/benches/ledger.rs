@@ -1,7 +1,7 @@
 //! The cost of execution: blocks of 32 signed puts into a ledger on RocksDB, attested and answered.
 
 use conclave_benches::put;
-use conclave_consensus::agreement::engine::Committed;
+use conclave_consensus::common::decision::Committed;
 use conclave_consensus::common::membership::{
     ClientEntry, Genesis, Limits, Member, Membership, Role,
 };

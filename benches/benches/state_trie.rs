@@ -1,8 +1,9 @@
 //! The cost of a checkpoint's root: folding changed rows into a trie of many.
 
+use conclave_consensus::common::table::Table;
 use conclave_consensus::execution::memory_storage::MemoryStorage;
 use conclave_consensus::execution::state_trie::{self, DirtyLeaf};
-use conclave_consensus::execution::storage::{Durability, Storage, Table};
+use conclave_consensus::execution::storage::{Durability, Storage};
 use conclave_crypto::digest::Digest;
 use conclave_node::storage::{Kind, RocksStorage, SharedResources};
 use criterion::{BatchSize, BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
@@ -16,7 +17,10 @@ const CHANGES: usize = 1_000;
 fn row(number: u32, version: u32) -> (Digest, DirtyLeaf) {
     let key = format!("bench/{number:06}").into_bytes();
     let value = [number.to_le_bytes(), version.to_le_bytes()].concat();
-    (state_trie::path(Table::Store, &key), DirtyLeaf::new(Table::Store, &key, Some(&value)))
+    (
+        conclave_consensus::common::state_trie::path(Table::Store, &key),
+        DirtyLeaf::new(Table::Store, &key, Some(&value)),
+    )
 }
 
 /// A thousand random rows, each with a new value.

@@ -7,10 +7,10 @@
 
 pub mod compare;
 
+use conclave_consensus::common::kv::{Operation, Transaction};
 use conclave_consensus::common::message::{Batch, Request, RequestBody, SignedRequest};
 use conclave_consensus::common::types::{RequestNumber, SessionId, Timestamp};
 use conclave_consensus::common::wire;
-use conclave_consensus::execution::kv::{Operation, Transaction};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
 use std::sync::Arc;

@@ -2,8 +2,8 @@
 
 use conclave_application::{Forms, Input};
 use conclave_consensus::clients::frames::read_wire::Consistency;
+use conclave_consensus::common::applications::{Advice, Failure, Inquiry, Kind};
 use conclave_consensus::common::version::ClusterVersion;
-use conclave_consensus::execution::applications::{Advice, Failure, Inquiry, Kind};
 use conclave_consensus::execution::governance::{DeployRun, Operation, Reply};
 use std::time::Instant;
 

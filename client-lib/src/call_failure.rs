@@ -1,8 +1,8 @@
 //! The error of calls, listings, watches and leases.
 
 use conclave_config::ExitCode;
+use conclave_consensus::common::kv::call::CallError;
 use conclave_consensus::common::outcome::Refusal;
-use conclave_consensus::execution::kv::call::CallError;
 
 use crate::error::{ClientError, refusal_words};
 

@@ -5,9 +5,11 @@
 //! examine. A refused transaction has no effect, so it is safe to submit it again.
 
 use conclave_consensus::clients::client::client_session::Completion;
+use conclave_consensus::common::kv::Answer;
+use conclave_consensus::common::kv::limits::{
+    ANSWER_BYTES_MAX, BLOCK_ANSWER_BYTES_MAX, is_refused_by_full_block,
+};
 use conclave_consensus::common::outcome::{Outcome, Refusal};
-use conclave_consensus::execution::executor::BLOCK_ANSWER_BYTES_MAX;
-use conclave_consensus::execution::kv::{ANSWER_BYTES_MAX, Answer, is_refused_by_full_block};
 
 /// How often a transaction is submitted at most. A refusal does not say whose reads used up the capacity, so one that
 /// reads too much by itself may be repeated too.

@@ -2,10 +2,10 @@
 
 use conclave_application::Input;
 use conclave_consensus::clients::frames::read_wire::Consistency;
+use conclave_consensus::common::applications::{Advice, DryRun, Inquiry};
+use conclave_consensus::common::kv;
 use conclave_consensus::common::outcome::State;
 use conclave_consensus::common::version::ClusterVersion;
-use conclave_consensus::execution::applications::{Advice, DryRun, Inquiry};
-use conclave_consensus::execution::kv;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 

@@ -14,20 +14,20 @@
 //! ```
 
 pub use conclave_consensus::clients::events::{Event, Gap};
-pub use conclave_consensus::execution::applications::{EventId, EventRecord};
+pub use conclave_consensus::common::applications::{EventId, EventRecord};
 
 use conclave_config::ExitCode;
 use conclave_consensus::clients::client::watch::WatchOptions;
 use conclave_consensus::clients::events::EventCursor;
 use conclave_consensus::clients::frames::page_wire::PageQuery;
 use conclave_consensus::clients::frames::read_wire::Consistency;
+use conclave_consensus::common::applications::{Advice, EventHead, Inquiry};
+use conclave_consensus::common::kv::call::{CallError, EventKind, KeyRange, Range};
+use conclave_consensus::common::kv::prefix_end;
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::common::wire;
-use conclave_consensus::execution::applications::{Advice, EventHead, Inquiry};
 use conclave_consensus::execution::governance::EventPrefixes;
 use conclave_consensus::execution::governance::extended::{Operation, Reply};
-use conclave_consensus::execution::kv::call::{CallError, EventKind, KeyRange, Range};
-use conclave_consensus::execution::kv::prefix_end;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 

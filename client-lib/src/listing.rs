@@ -3,12 +3,12 @@
 use conclave_consensus::clients::client::page_reader::{self, Freshness, Paged};
 use conclave_consensus::clients::frames::page_wire::{PageBatch, PageQuery, PageReply, Tip};
 use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::common::outcome::Refusal;
-use conclave_consensus::execution::kv::Answer;
-use conclave_consensus::execution::kv::call::{
+use conclave_consensus::common::kv::Answer;
+use conclave_consensus::common::kv::call::{
     Call, CallError, Compare, Entry, KeyRange, Op, OpResult, Range, RangeResult, Response,
     Revision, Target, Txn, TxnResult,
 };
+use conclave_consensus::common::outcome::Refusal;
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 

@@ -4,23 +4,23 @@
 //! module has an example.
 
 pub use conclave_consensus::clients::frames::page_wire::Tip;
-pub use conclave_consensus::execution::kv::call::{
+pub use conclave_consensus::common::kv::Relation;
+pub use conclave_consensus::common::kv::call::{
     Bounds, Call, CallError, Compare, Delete, DeleteResult, Entry, Event, EventKind, KeyRange,
     LeaseCall, LeaseId, LeaseResponse, Op, OpResult, Put, PutLease, PutResult, Range, RangeResult,
-    Relation, Response, Revision, SortBy, Target, Txn, TxnResult,
+    Response, Revision, SortBy, Target, Txn, TxnResult,
 };
 
 use conclave_consensus::clients::client::client_core::Proven;
-use conclave_consensus::clients::client::client_session::{Completion, Proof};
+use conclave_consensus::clients::client::client_session::Completion;
 use conclave_consensus::clients::frames::page_wire::PageQuery;
 use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::clients::receipt::Receipt;
+use conclave_consensus::clients::receipt::{Proof, Receipt};
 use conclave_consensus::common::epoch_chain::EpochLink;
+use conclave_consensus::common::kv::call::Reply;
 use conclave_consensus::common::outcome::Outcome;
-use conclave_consensus::common::types::Sequence;
+use conclave_consensus::common::types::{RequestPosition, Sequence};
 use conclave_consensus::common::version::ClusterVersion;
-use conclave_consensus::execution::kv::call::Reply;
-use conclave_consensus::execution::sessions::RequestPosition;
 use std::borrow::Cow;
 use std::time::Instant;
 

@@ -5,7 +5,7 @@ use conclave_consensus::clients::client::watch::{
 };
 use conclave_consensus::clients::frames::page_wire::PageQuery;
 use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::execution::kv::call::{Event, Revision};
+use conclave_consensus::common::kv::call::{Event, Revision};
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;

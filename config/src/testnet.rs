@@ -25,17 +25,16 @@ use crate::home::{self, NewReplica};
 use crate::parse::address::{Address, AddressError};
 use crate::parse::document::shown;
 use crate::parse::name;
-use crate::protocol::Algorithm;
 use conclave_consensus::common::limits;
 use conclave_consensus::common::membership::{
     ClientEntry, Genesis, Limits, Member, Membership, Role,
 };
+use conclave_consensus::common::protocols::Algorithm;
 use conclave_consensus::common::types::{Epoch, ReplicaId};
 use conclave_consensus::common::version::{ClusterVersion, LeftBehind};
 use conclave_crypto::{Digest, SecretKey};
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 /// The first port of a testnet, unless another is chosen.
 pub const BASE_PORT: u16 = 27100;
@@ -142,7 +141,7 @@ pub fn testnet<E: From<ConfigError>>(
 /// Checks what can be checked before anything is made, and gives the organizations.
 fn check(options: &TestnetOptions) -> Result<Vec<String>, ConfigError> {
     let refuse = |message: String| Err(ConfigError::Option(message));
-    if let Err(expected) = options.protocol.check_replicas(options.replicas) {
+    if let Err(expected) = crate::protocol::check_replicas(options.protocol, options.replicas) {
         return refuse(format!("--replicas is {}; {expected}", options.replicas));
     }
     if options.clients > CLIENTS_MAX {

@@ -2,22 +2,23 @@
 #![allow(clippy::unwrap_used, reason = "a test stops at surprises")]
 
 use conclave_config::genesis::assemble::{AssembleOptions, assemble, fingerprint};
-use conclave_config::genesis::{join_file, text::render};
+use conclave_config::genesis::text::render;
+use conclave_config::genesis::{self, join_file};
 use conclave_config::home::client_config::ClientHome;
 use conclave_config::home::consent_file::ConsentFile;
 use conclave_config::home::members_file::MembersFile;
 use conclave_config::home::node_config::NodeHome;
 use conclave_config::home::owner_file::OwnerFile;
-use conclave_config::home::replica_keys;
-use conclave_config::home::{self, FirstOwner, InitOptions, JoinOptions, NewReplica};
+use conclave_config::home::{self, FirstOwner, InitOptions, JoinOptions, NewReplica, replica_keys};
 use conclave_config::testnet::{Testnet, TestnetOptions, testnet};
-use conclave_config::{ConfigError, ExitCode, Protocol, genesis};
+use conclave_config::{ConfigError, ExitCode};
 use conclave_consensus::common::epoch_chain::EpochLink;
 use conclave_consensus::common::join::{Join, Seat};
 use conclave_consensus::common::membership::{Limits, Member, membership_change_digest};
 use conclave_consensus::common::message::{
     BlockHeader, Checkpoint, CheckpointCertificate, CheckpointVote,
 };
+use conclave_consensus::common::protocols::Protocol;
 use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence};
 use conclave_consensus::common::version::{ClusterVersion, LeftBehind};
 use conclave_consensus::common::wire;

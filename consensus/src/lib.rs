@@ -26,16 +26,4 @@ pub mod execution;
 pub mod host;
 pub mod state_sync;
 
-// These flat names were released, and stay for programs outside the workspace.
-pub use agreement::{engine, evidence, journaled, pbft, raft, replica, requests};
-pub use clients::client::client_session;
-pub use clients::frames::{client_wire, read_wire};
 pub use clients::receipt;
-pub use clients::server::reads;
-pub use common::{
-    allowance, epoch_chain, epoch_ends, generations, membership, message, quorum, types, wire,
-};
-pub use execution::{
-    executor, kv, ledger, memory_storage, overlay, registry, sessions, state_machine, state_trie,
-    storage,
-};

@@ -9,7 +9,7 @@ use conclave_consensus::agreement::pbft::message::Message;
 use conclave_consensus::agreement::statements::certificate::{Statement, Vote};
 use conclave_consensus::agreement::tendermint::Tendermint;
 use conclave_consensus::agreement::tendermint::message::Message as RoundMessage;
-use conclave_consensus::common::message::kind;
+use conclave_consensus::common::kind;
 use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, View};
 use conclave_crypto::digest::digest;
 

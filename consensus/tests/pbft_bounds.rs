@@ -11,12 +11,13 @@ use crate::common;
 
 use common::cluster::PbftCluster;
 use common::fixture::replica_key;
+use conclave_consensus::agreement::byzantine::message::Report;
 use conclave_consensus::agreement::engine::Engine;
 use conclave_consensus::agreement::pbft::Pbft;
-use conclave_consensus::agreement::pbft::message::{Message, OwnVotes, Report, Sealed, ViewChange};
-use conclave_consensus::common::message::{
-    Checkpoint, CheckpointCertificate, CheckpointVote, kind,
-};
+use conclave_consensus::agreement::pbft::message::{Message, OwnVotes};
+use conclave_consensus::agreement::statements::view_change::{Sealed, ViewChange};
+use conclave_consensus::common::kind;
+use conclave_consensus::common::message::{Checkpoint, CheckpointCertificate, CheckpointVote};
 use conclave_consensus::common::quorum::Faults;
 use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, View};
 use conclave_consensus::common::wire::{CONTROL_BYTES_MAX, FRAME_BYTES_MAX};

@@ -8,13 +8,15 @@
 )]
 
 use crate::common;
+use conclave_consensus::agreement::byzantine::EngineConfig;
 
 use common::Ledger;
 use common::cluster::PbftCluster;
 use common::fixture::{limits, replica_key};
+use conclave_consensus::agreement::byzantine::RecoverError;
 use conclave_consensus::agreement::engine::{DecodeContext, Effect, Engine, Input};
 use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::agreement::pbft::{Pbft, PbftConfig, Progress, RecoverError};
+use conclave_consensus::agreement::pbft::{Pbft, Progress};
 use conclave_consensus::common::membership::Limits;
 use conclave_consensus::common::message::Change;
 use conclave_consensus::common::types::ReplicaId;
@@ -474,7 +476,7 @@ fn a_journal_older_than_its_ledger_is_noticed_after_a_rejoin_too() {
     network.run_ms(50);
     network.kill(2);
     let ledger = &network.down[&2].ledger;
-    let config = PbftConfig {
+    let config = EngineConfig {
         id: ReplicaId(2),
         key: Arc::new(replica_key(2)),
         genesis: Arc::clone(&network.genesis),

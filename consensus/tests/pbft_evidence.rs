@@ -9,7 +9,8 @@ use common::fixture::{replica_key, request};
 use conclave_consensus::agreement::engine::{Engine as _, To};
 use conclave_consensus::agreement::evidence::{Accusation, EvidenceFile};
 use conclave_consensus::agreement::pbft::message::{Message, PrePrepare};
-use conclave_consensus::common::message::{Batch, kind};
+use conclave_consensus::common::kind;
+use conclave_consensus::common::message::Batch;
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -24,7 +25,7 @@ fn with_traitor(traitor: u16, seed: u64) -> PbftCluster {
 
 /// The accusations that a replica can prove to somebody who knows the genesis only.
 fn proven(network: &PbftCluster, id: u16) -> Vec<Accusation> {
-    let file = |evidence: &conclave_consensus::agreement::engine::Evidence| EvidenceFile {
+    let file = |evidence: &conclave_consensus::agreement::evidence::Evidence| EvidenceFile {
         cluster: network.cluster(),
         evidence: evidence.clone(),
         epochs: Vec::new(),

@@ -7,19 +7,21 @@ use crate::common::cluster::{Disk, PbftCluster};
 use crate::common::driver::{Driver, journal_of};
 use crate::common::fixture::{client_key, member, replica_key, request};
 use crate::common::governance::{Edit, GOVERNOR};
-use conclave_consensus::agreement::engine::{Engine, Input, Reason, ReplicaRole};
+use conclave_consensus::agreement::byzantine::EngineConfig;
+use conclave_consensus::agreement::engine::{Engine, Input};
 use conclave_consensus::agreement::evidence::{Evidence, EvidenceError, EvidenceFile};
-use conclave_consensus::agreement::pbft::certificate::Statement;
+use conclave_consensus::agreement::pbft::Pbft;
 use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::agreement::pbft::{Pbft, PbftConfig};
+use conclave_consensus::agreement::statements::certificate::Statement;
+use conclave_consensus::common::engine_status::{Reason, ReplicaRole};
 use conclave_consensus::common::epoch_chain::EpochLink;
 use conclave_consensus::common::membership::{Limits, Member};
-use conclave_consensus::common::message::{Configure, Request, RequestBody, SignedRequest, kind};
+use conclave_consensus::common::message::{Configure, Request, RequestBody, SignedRequest};
 use conclave_consensus::common::roster::{Learner, Stage};
-use conclave_consensus::common::tagged;
 use conclave_consensus::common::types::{
     Epoch, ReplicaId, RequestNumber, Sequence, SessionId, View,
 };
+use conclave_consensus::common::{kind, tagged};
 use conclave_crypto::digest::Digest;
 use std::cell::Cell;
 use std::rc::Rc;
@@ -259,7 +261,7 @@ fn a_replica_signs_nothing_with_its_old_key_and_votes_at_once_with_its_new_one()
     let Disk { journal, ledger } = network.down[&3].clone();
     network.start(3);
     let (key, genesis) = (Arc::new(replica_key(33)), Arc::clone(&network.genesis));
-    let config = PbftConfig { id: ReplicaId(3), key, genesis, seed: 1 };
+    let config = EngineConfig { id: ReplicaId(3), key, genesis, seed: 1 };
     let started =
         Pbft::recover(config, journal.into_iter().collect(), ledger.tip(), network.wall());
     network.nodes.get_mut(&3).unwrap().replica = Driver::new(started.unwrap());

@@ -8,8 +8,9 @@ use crate::common;
 
 use common::cluster::PbftCluster;
 use common::fixture::{client_key, limits, request};
-use conclave_consensus::agreement::engine::{Engine, Input, Reason};
+use conclave_consensus::agreement::engine::{Engine, Input};
 use conclave_consensus::agreement::pbft::message::Message;
+use conclave_consensus::common::engine_status::Reason;
 use conclave_consensus::common::membership::Limits;
 use conclave_consensus::common::message::{Request, RequestBody, SignedRequest};
 use conclave_consensus::common::types::{RequestNumber, SessionId};

@@ -6,8 +6,10 @@ use crate::common;
 
 use common::cluster::PbftCluster;
 use common::fixture::{TICK_MS, limits};
+use conclave_consensus::agreement::byzantine::message::Report;
 use conclave_consensus::agreement::engine::Engine;
-use conclave_consensus::agreement::pbft::message::{Message, Report, Vote};
+use conclave_consensus::agreement::pbft::message::Message;
+use conclave_consensus::agreement::statements::certificate::Vote;
 use conclave_consensus::common::membership::Limits;
 use conclave_consensus::common::types::{Epoch, Sequence, View};
 use std::cell::{Cell, RefCell};

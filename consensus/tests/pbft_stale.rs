@@ -9,10 +9,12 @@
 
 use crate::common::cluster::PbftCluster;
 use crate::common::fixture::replica_key;
+use conclave_consensus::agreement::byzantine::message::Report;
 use conclave_consensus::agreement::engine::{Effect, Engine, Input, Reject};
 use conclave_consensus::agreement::pbft::Pbft;
-use conclave_consensus::agreement::pbft::message::{Message, Report};
-use conclave_consensus::common::message::{Checkpoint, CheckpointVote, kind};
+use conclave_consensus::agreement::pbft::message::Message;
+use conclave_consensus::common::kind;
+use conclave_consensus::common::message::{Checkpoint, CheckpointVote};
 use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, View};
 use conclave_crypto::signature::Signed;
 

@@ -10,20 +10,20 @@ use crate::common;
 
 use common::cluster::PbftCluster;
 use common::fixture::replica_key;
+use conclave_consensus::agreement::byzantine::message::Decided;
 use conclave_consensus::agreement::engine::Engine;
-use conclave_consensus::agreement::pbft::certificate::{
-    CommitCertificate, keys_of, verify_checkpoint, verify_prepared_certificate,
+use conclave_consensus::agreement::pbft::message::{Message, PrePrepare};
+use conclave_consensus::agreement::statements::certificate::{
+    CommitCertificate, keys_of, verify_checkpoint, verify_commit_certificate,
 };
-use conclave_consensus::agreement::pbft::message::{
-    Decided, Message, PrePrepare, Sealed, ViewChange,
-};
-use conclave_consensus::agreement::pbft::verify_commit_certificate;
+use conclave_consensus::agreement::statements::prepared::verify_prepared_certificate;
+use conclave_consensus::agreement::statements::view_change::{Sealed, ViewChange};
 use conclave_consensus::common::membership::Membership;
 use conclave_consensus::common::message::{
-    Batch, BlockHeader, Change, Checkpoint, CheckpointCertificate, CheckpointVote, EpochEnd, kind,
+    Batch, BlockHeader, Change, Checkpoint, CheckpointCertificate, CheckpointVote, EpochEnd,
 };
 use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, View};
-use conclave_consensus::common::wire;
+use conclave_consensus::common::{kind, wire};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
 use std::sync::Arc;

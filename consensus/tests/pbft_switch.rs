@@ -3,9 +3,10 @@
 #![allow(clippy::unwrap_used, reason = "a test stops at surprises")]
 
 use crate::common::cluster::PbftCluster;
-use conclave_consensus::agreement::engine::{Engine, Reason, Reject};
+use conclave_consensus::agreement::engine::{Engine, Reject};
 use conclave_consensus::agreement::pbft::Pbft;
 use conclave_consensus::agreement::pbft::message::Message;
+use conclave_consensus::common::engine_status::Reason;
 use conclave_consensus::common::message::{Batch, Change, Configure};
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::common::version::{ClusterVersion, Switch};

@@ -3,8 +3,9 @@
 use crate::common;
 
 use common::cluster::PbftCluster;
-use conclave_consensus::agreement::engine::{Engine, Reason};
+use conclave_consensus::agreement::engine::Engine;
 use conclave_consensus::agreement::pbft::message::{Message, OwnVotes};
+use conclave_consensus::common::engine_status::Reason;
 use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;

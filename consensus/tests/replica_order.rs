@@ -3,10 +3,11 @@
 
 use crate::common::driver::Gated;
 use conclave_consensus::agreement::engine::{
-    After, Committed, DecodeContext, Effect, Engine, EngineStatus, Input, JournalKey, Record,
-    Reject, To,
+    After, DecodeContext, Effect, Engine, Input, JournalKey, Record, Reject, To,
 };
 use conclave_consensus::agreement::replica::WriteNumber;
+use conclave_consensus::common::decision::Committed;
+use conclave_consensus::common::engine_status::EngineStatus;
 use conclave_consensus::common::membership::Membership;
 use conclave_consensus::common::message::Batch;
 use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, Timestamp};

@@ -2,8 +2,8 @@
 //! this crate.
 
 use conclave_consensus::clients::client::watch::{Update, WatchId, WatchOptions};
-use conclave_consensus::execution::kv::call::{Call, CallError, LeaseId, Reply, Revision};
-use conclave_consensus::execution::sessions::RequestPosition;
+use conclave_consensus::common::kv::call::{Call, CallError, LeaseId, Reply, Revision};
+use conclave_consensus::common::types::RequestPosition;
 use futures_util::future::BoxFuture;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};

@@ -2,11 +2,11 @@
 //! key leads. etcdctl and `conclave lock` use the same keys.
 
 use conclave_consensus::clients::client::watch::{Update, WatchId, WatchOptions};
-use conclave_consensus::execution::kv::call::{
-    Bounds, Compare, Delete, Entry, KeyRange, Op, OpResult, Range, Relation, Revision, SortBy,
-    Target, Txn,
+use conclave_consensus::common::kv::Relation;
+use conclave_consensus::common::kv::call::{
+    Bounds, Compare, Delete, Entry, KeyRange, Op, OpResult, Range, Revision, SortBy, Target, Txn,
 };
-use conclave_consensus::execution::sessions::RequestPosition;
+use conclave_consensus::common::types::RequestPosition;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use std::future::poll_fn;
 use std::sync::Arc;

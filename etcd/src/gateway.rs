@@ -1,6 +1,6 @@
 //! The state that all requests share.
 
-use conclave_consensus::execution::kv::call::Revision;
+use conclave_consensus::common::kv::call::Revision;
 use conclave_http::fitting_connections;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::watch;

@@ -2,11 +2,11 @@
 //! a program with fixed keys can run under that of its organization.
 
 use conclave_consensus::clients::client::watch::{Update, WatchId, WatchOptions};
-use conclave_consensus::execution::kv::call::{
+use conclave_consensus::common::kv::call::{
     Call, Entry, KeyRange, LeaseId, Op, OpResult, Reply, Response, Revision,
 };
-use conclave_consensus::execution::kv::prefix_end;
-use conclave_consensus::execution::sessions::RequestPosition;
+use conclave_consensus::common::kv::prefix_end;
+use conclave_consensus::common::types::RequestPosition;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 

@@ -1,5 +1,6 @@
 //! Maps each request that is admitted to its handler, and counts it.
 
+use crate::own::PREFIX;
 use conclave_http::LongLived;
 use futures_util::StreamExt as _;
 use http::header::{
@@ -18,7 +19,7 @@ use crate::exchange::Exchange;
 use crate::gateway::Gateway;
 use crate::log::position_text;
 use crate::methods::{Codec, Method, Unread};
-use crate::own::{self, EventStream, OwnResponse, OwnRoutes};
+use crate::own::{EventStream, OwnResponse, OwnRoutes};
 use crate::status::own;
 use crate::{admission, json, probes};
 
@@ -44,7 +45,7 @@ pub(crate) async fn respond(
     let mut exchange = gateway.exchange(caller, "other");
     let routes = gateway.options.own_routes.as_deref();
     let (mut response, failure) = if let Some(routes) =
-        routes.filter(|_| head.uri.path().starts_with(own::PREFIX))
+        routes.filter(|_| head.uri.path().starts_with(PREFIX))
     {
         match (refusal, routes.events(&head)) {
             (Some(why), _) => {

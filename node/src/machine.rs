@@ -4,9 +4,9 @@
 //! of the node is opened here, and therefore has them.
 
 use conclave_application::{Applications, host};
+use conclave_consensus::common::applications::{Build, Version};
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::execution::applications::{Build, Version};
 use conclave_consensus::execution::executor::{Executor, OpenError, Replay};
 use conclave_consensus::execution::kv::KeyValueStore;
 use conclave_consensus::execution::storage::Storage;

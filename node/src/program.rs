@@ -13,17 +13,18 @@ use crate::server::{
 use crate::{machine, process};
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use conclave_application::Applications;
+use conclave_config::ExitCode;
 use conclave_config::home::node_config::{LogFormat, NodeConfig, NodeHome};
 use conclave_config::home::ownership::KeepOwner;
 use conclave_config::program::command_line::{
     CompletionsArgs, ManualArgs, without_empty_variables,
 };
-use conclave_config::{ExitCode, Protocol};
 use conclave_consensus::agreement::byzantine::{EngineConfig, RecoverError};
 use conclave_consensus::agreement::pbft::Pbft;
 use conclave_consensus::agreement::raft::RaftConfig;
 use conclave_consensus::agreement::raft::family::Family;
 use conclave_consensus::agreement::tendermint::Tendermint;
+use conclave_consensus::common::protocols::Protocol;
 use std::io::{ErrorKind, IsTerminal, Read, Write as _};
 use std::path::PathBuf;
 use std::task::Poll;

@@ -2,8 +2,10 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot set its stage fails")]
 
 use clap::Parser as _;
+use conclave_config::ExitCode;
 use conclave_config::home::node_config::NodeHome;
-use conclave_config::{ExitCode, Protocol};
+use conclave_consensus::common::protocols::Protocol;
+use conclave_consensus::host::journals;
 use conclave_crypto::SecretKey;
 use conclave_node::commands::{CommandError, init, keygen, testnet};
 use conclave_node::journal::{Journal, JournalError};
@@ -44,7 +46,7 @@ fn a_testnet_has_a_journal_without_votes_for_each_replica() {
         let home = NodeHome::load(directory.path().join(format!("net/node{id}"))).unwrap();
         assert_eq!(home.genesis.limits.view_change_timeout_ms, 300);
         let records = open_journal(&home).unwrap().load().unwrap();
-        let initial = Protocol::Pbft.initial_records();
+        let initial = journals::initial_records(Protocol::Pbft);
         assert_eq!(records, [(initial[0].key, initial[0].bytes.clone())]);
     }
     assert!(!directory.path().join("net/node5").exists());

@@ -5,22 +5,23 @@
 use crate::support;
 
 use clap::Parser as _;
+use conclave_config::ExitCode;
 use conclave_config::home::client_config::ClientHome;
 use conclave_config::home::node_config::NodeHome;
-use conclave_config::{ExitCode, Protocol};
-use conclave_consensus::agreement::engine::Committed;
 use conclave_consensus::agreement::pbft::Pbft;
-use conclave_consensus::agreement::pbft::certificate::{CommitCertificate, Statement};
-use conclave_consensus::common::message::{Batch, Request, RequestBody, SignedRequest, kind};
+use conclave_consensus::agreement::statements::certificate::{CommitCertificate, Statement};
+use conclave_consensus::common::decision::Committed;
+use conclave_consensus::common::kv::Transaction;
+use conclave_consensus::common::message::{Batch, Request, RequestBody, SignedRequest};
+use conclave_consensus::common::protocols::Protocol;
+use conclave_consensus::common::table::Table;
 use conclave_consensus::common::types::{
     Epoch, RequestNumber, Sequence, SessionId, Term, Timestamp, View,
 };
-use conclave_consensus::common::wire;
+use conclave_consensus::common::{kind, wire};
 use conclave_consensus::execution::executor::Executor;
-use conclave_consensus::execution::kv::{KeyValueStore, Transaction};
-use conclave_consensus::execution::storage::{
-    Durability, Storage as _, Table, TableReader, WriteBatch,
-};
+use conclave_consensus::execution::kv::KeyValueStore;
+use conclave_consensus::execution::storage::{Durability, Storage as _, TableReader, WriteBatch};
 use conclave_crypto::SecretKey;
 use conclave_node::commands::{CommandError, ledger, recover, testnet};
 use conclave_node::journal::{Journal, JournalError, LOG_FILE};

@@ -4,12 +4,13 @@
 
 use crate::ledger_commands::Cluster;
 use conclave_config::home::node_config::NodeHome;
-use conclave_consensus::agreement::pbft::{Pbft, PbftConfig};
+use conclave_consensus::agreement::byzantine::EngineConfig;
+use conclave_consensus::agreement::pbft::Pbft;
 use conclave_consensus::clients::frames::read_wire::{self, Answer, Consistency, Question};
 use conclave_consensus::clients::frames::seal_wire;
+use conclave_consensus::common::kv::{Operation, Transaction};
 use conclave_consensus::common::outcome::Found;
 use conclave_consensus::common::wire::FRAME_BYTES_MAX;
-use conclave_consensus::execution::kv::{Operation, Transaction};
 use conclave_crypto::framing::{FRAME_HEADER, Hello, PROTOCOL_VERSION, Role, frame_header};
 use conclave_crypto::tls;
 use conclave_crypto::transport_limits::TransportLimits;
@@ -114,7 +115,7 @@ fn a_client_gets_all_answers_although_its_line_is_slower_than_the_replica() {
         hands_over: false,
         recover: |from| {
             let config =
-                PbftConfig { id: from.id, key: from.key, genesis: from.genesis, seed: from.seed };
+                EngineConfig { id: from.id, key: from.key, genesis: from.genesis, seed: from.seed };
             Pbft::recover(config, from.records, from.tip, from.now)
                 .map_err(|error| error.to_string().into())
         },

@@ -4,8 +4,9 @@
 
 use crate::support;
 
+use conclave_consensus::common::table::Table;
 use conclave_consensus::execution::memory_storage::MemoryStorage;
-use conclave_consensus::execution::storage::{Durability, Storage, Table, TableReader, WriteBatch};
+use conclave_consensus::execution::storage::{Durability, Storage, TableReader, WriteBatch};
 use conclave_crypto::digest::digest;
 use conclave_node::storage::{FORMAT, Kind, OpenError, RocksStorage, SharedResources, holder};
 use rand::rngs::StdRng;

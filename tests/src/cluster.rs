@@ -6,7 +6,7 @@ use crate::node::Node;
 use crate::{binaries, wait};
 use conclave_client::cli::for_demo::Shape;
 use conclave_config::home::members_file::MembersFile;
-use conclave_config::{Algorithm, Protocol};
+use conclave_consensus::common::protocols::{Algorithm, Protocol};
 use conclave_consensus::common::quorum::{Faults, Quorums};
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_crypto::keys::SecretKey;

@@ -3,10 +3,10 @@
 use conclave_client::{Client, ClientError};
 use conclave_config::home::client_config::ClientHome;
 use conclave_consensus::clients::frames::client_wire::{ClientFrame, NodeFrame};
+use conclave_consensus::common::kv::Transaction;
 use conclave_consensus::common::message::RequestBody;
 use conclave_consensus::common::types::{RequestNumber, SessionId};
 use conclave_consensus::common::wire;
-use conclave_consensus::execution::kv::Transaction;
 use conclave_crypto::digest::Digest;
 use conclave_tests::quic::block_on;
 use conclave_tests::raw_client::RawClient;

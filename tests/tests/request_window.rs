@@ -3,13 +3,14 @@
 use conclave_client::Client;
 use conclave_config::home::client_config::ClientHome;
 use conclave_consensus::clients::frames::client_wire::ClientFrame;
-use conclave_consensus::common::message::{Request, RequestBody, SignedRequest, kind};
+use conclave_consensus::common::kv::{Operation, Transaction};
+use conclave_consensus::common::message::{Request, RequestBody, SignedRequest};
 use conclave_consensus::common::types::{RequestNumber, SessionId};
-use conclave_consensus::common::wire;
-use conclave_consensus::execution::kv::{Operation, Transaction};
+use conclave_consensus::common::{kind, wire};
 use conclave_crypto::signature::signing_bytes;
 use conclave_tests::quic::{RawConnection, To, block_on, frame};
-use conclave_tests::{Cluster, audit, workload::Acknowledged, workload::Written};
+use conclave_tests::workload::{Acknowledged, Written};
+use conclave_tests::{Cluster, audit};
 use std::time::Duration;
 
 /// More than a session may number at once, and far more than the 16 KiB that its window admits at first.

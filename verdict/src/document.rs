@@ -2,9 +2,10 @@
 
 use conclave_consensus::clients::json_fields::{self, Lists};
 use conclave_consensus::clients::receipt::{Facts, Receipt, ValueFacts};
+use conclave_consensus::common::applications::{Answer, Request};
+use conclave_consensus::common::key_changes::{KeyChange, changes};
+use conclave_consensus::common::kv::{self, HasEntries as _, call};
 use conclave_consensus::common::outcome::Outcome;
-use conclave_consensus::execution::applications::{Answer, Request};
-use conclave_consensus::execution::kv::{self, HasEntries as _, KeyChange, call, changes};
 use data_encoding::{BASE64, HEXLOWER};
 use serde_json::value::RawValue;
 use sha2::{Digest as _, Sha256};

@@ -8,12 +8,11 @@ use crate::segment::{
 use conclave_consensus::clients::receipt::HEADERS_MAX;
 use conclave_consensus::common::epoch_chain::EpochChain;
 use conclave_consensus::common::message::BlockHeader;
+use conclave_consensus::common::state_proof::{RowName, RowProof};
+use conclave_consensus::common::transfer_target::TransferTarget;
 use conclave_consensus::common::types::{ClientId, Sequence};
-use conclave_consensus::common::wire;
-use conclave_consensus::execution::applications;
+use conclave_consensus::common::{applications, wire};
 use conclave_consensus::execution::ledger::{LedgerHandle, StateAt, StoredBlock};
-use conclave_consensus::execution::staging::TransferTarget;
-use conclave_consensus::execution::state_proof::{RowName, RowProof};
 use conclave_consensus::execution::storage::Storage;
 use conclave_crypto::Digest;
 use std::collections::BTreeSet;
@@ -122,7 +121,7 @@ impl Draft {
             headers: Vec::new(),
             checkpoint: checkpoint.clone(),
             rows: self.rows(state, last.height)?,
-            events: RowProof::read_event_prefixes(state)?,
+            events: state.prove_event_prefixes()?,
         };
         if members.members().faults().replicas_may_lie() {
             let proven =
@@ -152,7 +151,7 @@ impl Draft {
         state: &StateAt,
         last: Sequence,
     ) -> Result<Vec<(RowName, RowProof)>, ArchiveError> {
-        let read = |name: RowName| RowProof::read(state, &name).map(|row| (name, row));
+        let read = |name: RowName| state.prove_row(&name).map(|row| (name, row));
         let mut rows = anchor_names(self.first, last).map(read).collect::<Result<Vec<_>, _>>()?;
         let (mut count, mut bytes) = (0, 0);
         let clients = self.signers.iter().copied().map(RowName::Client);

@@ -6,7 +6,7 @@ use conclave_client::cli::output::Failure;
 use conclave_client::{Client, KeepAlive, WatchOptions, Watcher};
 use conclave_config::ExitCode;
 use conclave_consensus::clients::lock::claims;
-use conclave_consensus::execution::kv::call::Range;
+use conclave_consensus::common::kv::call::Range;
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use rand::Rng as _;

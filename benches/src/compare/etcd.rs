@@ -5,7 +5,7 @@
 use conclave_client::cli::for_demo::{Loops, Network, log_to};
 use conclave_client::cli::output::Failure;
 use conclave_config::ExitCode;
-use conclave_consensus::execution::kv::{Operation, Transaction};
+use conclave_consensus::common::kv::{Operation, Transaction};
 use conclave_etcd::messages::Empty;
 use conclave_etcd::messages::cluster::StatusResponse;
 use conclave_etcd::messages::kv::{

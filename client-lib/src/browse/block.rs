@@ -1,13 +1,12 @@
 //! Fetches blocks with their signers.
 
-use conclave_config::Protocol;
 use conclave_consensus::clients::client::browser_core::NoReply;
 use conclave_consensus::clients::client::header_claims::MarkedHeader;
 use conclave_consensus::clients::frames::browse_wire::{Entry, Query, Reply};
 use conclave_consensus::common::membership::{Member, Membership};
 use conclave_consensus::common::message::{BlockHeader, SignedRequest};
-use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::sessions::RequestPosition;
+use conclave_consensus::common::protocols::Protocol;
+use conclave_consensus::common::types::{RequestPosition, Sequence};
 use conclave_crypto::signature::Signature;
 use std::collections::BTreeSet;
 

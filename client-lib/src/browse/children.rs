@@ -4,7 +4,7 @@ use conclave_consensus::clients::frames::browse_wire::{
     Query, Reply, after_child, child, is_folder,
 };
 use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::execution::kv::prefix_end;
+use conclave_consensus::common::kv::prefix_end;
 use serde_bytes::ByteBuf;
 use std::collections::BTreeMap;
 

@@ -6,9 +6,9 @@ use conclave_consensus::clients::client::header_claims::{HeaderClaims, MarkedHea
 use conclave_consensus::clients::frames::browse_wire::{Entry, ITEMS_MAX, Query, Reply};
 use conclave_consensus::clients::receipt::HEADERS_MAX;
 use conclave_consensus::common::epoch_chain::EpochLink;
+use conclave_consensus::common::state_proof::RowName;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::anchors;
-use conclave_consensus::execution::state_proof::RowName;
 use conclave_crypto::Digest;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -6,10 +6,9 @@ use conclave_consensus::clients::client::browser_core::{
 use conclave_consensus::clients::frames::browse_wire::{Entry, PageEnd, Query, Reply, Unavailable};
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::clients::receipt::Receipt;
+use conclave_consensus::common::key_changes::KeyChange;
 use conclave_consensus::common::membership::Member;
-use conclave_consensus::common::types::{Sequence, Timestamp};
-use conclave_consensus::execution::kv::KeyChange;
-use conclave_consensus::execution::sessions::RequestPosition;
+use conclave_consensus::common::types::{RequestPosition, Sequence, Timestamp};
 use std::collections::BTreeSet;
 use std::fmt;
 

@@ -4,11 +4,11 @@ use conclave_config::date;
 use conclave_consensus::clients::client::browser_core::NoReply;
 use conclave_consensus::clients::frames::past_wire::{Query, Reply};
 use conclave_consensus::clients::frames::read_wire::Consistency;
+use conclave_consensus::common::kv::Transaction;
+use conclave_consensus::common::past::Moment;
 use conclave_consensus::common::types::{Sequence, Timestamp};
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::common::wire;
-use conclave_consensus::execution::kv::Transaction;
-use conclave_consensus::execution::past::Moment;
 use std::collections::BTreeSet;
 use std::time::Instant;
 

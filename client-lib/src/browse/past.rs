@@ -5,7 +5,7 @@ use conclave_consensus::clients::client::past_tally::{AgreedPage, PastTally};
 use conclave_consensus::clients::frames::browse_wire::Unavailable;
 use conclave_consensus::clients::frames::past_wire::{Query, Reply};
 use conclave_consensus::common::membership::Member;
-use conclave_consensus::execution::past::{Cause, Page, Selection};
+use conclave_consensus::common::past::{Cause, Page, Selection};
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 use tokio::time::timeout;

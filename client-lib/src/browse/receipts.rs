@@ -8,9 +8,9 @@ use conclave_consensus::clients::client::header_chain::HeaderChain;
 use conclave_consensus::clients::client::header_claims::MarkedHeader;
 use conclave_consensus::clients::frames::browse_wire::{Entry, Unavailable};
 use conclave_consensus::clients::receipt::{AnyReceipt, CertifiedReceipt, HEADERS_MAX, Receipt};
+use conclave_consensus::common::state_proof::{ProvenState, RowName};
+use conclave_consensus::common::types::RequestPosition;
 use conclave_consensus::execution::anchors;
-use conclave_consensus::execution::sessions::RequestPosition;
-use conclave_consensus::execution::state_proof::{ProvenState, RowName};
 
 /// A receipt that a [`Browser`] has assembled and verified.
 #[derive(Debug)]

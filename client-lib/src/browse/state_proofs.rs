@@ -5,12 +5,12 @@ use conclave_consensus::clients::client::header_chain::HeaderChain;
 use conclave_consensus::clients::frames::browse_wire::{Query, Reply};
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::clients::receipt::ValueProof;
+use conclave_consensus::common::kv::Transaction;
 use conclave_consensus::common::membership::Member;
 use conclave_consensus::common::message::BlockHeader;
+use conclave_consensus::common::state_proof::{ProvenState, RowName};
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::anchors::SUBMITTED_MAX;
-use conclave_consensus::execution::kv::Transaction;
-use conclave_consensus::execution::state_proof::{ProvenState, RowName};
 use std::collections::BTreeSet;
 use tokio::time::timeout;
 

@@ -5,8 +5,8 @@ use conclave_consensus::clients::client::page_reader::{Freshness, Paged};
 use conclave_consensus::clients::client::quorum_reader::Agreed;
 use conclave_consensus::clients::frames::page_wire::PageQuery;
 use conclave_consensus::clients::frames::read_wire::Consistency;
+use conclave_consensus::common::kv::call::CallError;
 use conclave_consensus::common::outcome::State;
-use conclave_consensus::execution::kv::call::CallError;
 use std::time::Instant;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 

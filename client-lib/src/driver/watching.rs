@@ -4,7 +4,7 @@ use conclave_consensus::clients::client::watch::{
     Action, Barrier, StreamId, Update, WatchId, WatchOptions,
 };
 use conclave_consensus::clients::frames::page_wire::Tip;
-use conclave_consensus::execution::kv::call::Revision;
+use conclave_consensus::common::kv::call::Revision;
 use std::collections::BTreeMap;
 use std::time::Instant;
 use tokio::sync::{mpsc, oneshot};

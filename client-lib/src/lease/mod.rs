@@ -19,10 +19,10 @@ mod renewals;
 
 use conclave_consensus::clients::frames::lease_timers::{Median, TimerQuery};
 use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::kv::call::{
+use conclave_consensus::common::kv::call::{
     Call, CallError, LeaseCall, LeaseId, LeaseResponse, Reply, Response, Revision,
 };
+use conclave_consensus::common::types::Sequence;
 use serde_bytes::ByteBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -5,11 +5,11 @@
 
 use conclave_config::ConfigError;
 use conclave_consensus::clients::client::client_core::Order;
-use conclave_consensus::common::outcome::Refusal;
-use conclave_consensus::execution::kv::call::{
+use conclave_consensus::common::kv::call::{
     Call, LeaseCall, LeaseId, LeaseResponse, Renewal, Response, Revision,
 };
-use conclave_consensus::execution::leases::RENEWALS_MAX;
+use conclave_consensus::common::kv::limits::RENEWALS_MAX;
+use conclave_consensus::common::outcome::Refusal;
 use conclave_crypto::KeyError;
 use std::io;
 use std::time::{Duration, Instant};

@@ -4,7 +4,7 @@ use conclave_consensus::clients::client::watch::WatchOptions;
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::clients::lock::{Claim, Standing, token_text};
 use conclave_consensus::clients::receipt::Receipt;
-use conclave_consensus::execution::kv::call::{
+use conclave_consensus::common::kv::call::{
     Call, CallError, Delete, KeyRange, LeaseCall, Range, Revision,
 };
 use std::convert::Infallible;

@@ -2,7 +2,7 @@
 
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::clients::lock::{claims, holder};
-use conclave_consensus::execution::kv::call::{Entry, KeyRange, OpResult, Response, Revision, Txn};
+use conclave_consensus::common::kv::call::{Entry, KeyRange, OpResult, Response, Revision, Txn};
 
 use super::contender::{retrying, until_changed};
 use super::{Lock, LockError};

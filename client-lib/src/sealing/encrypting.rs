@@ -2,8 +2,8 @@
 
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::clients::sealing::{Keyring, Outgoing, Withheld};
+use conclave_consensus::common::kv::{HasValues, KeyValue};
 use conclave_consensus::execution::governance::{InForce, RecoveryPart};
-use conclave_consensus::execution::kv::{HasValues, KeyValue};
 use conclave_crypto::envelope::is_marked;
 use std::borrow::Cow;
 use std::time::Instant;

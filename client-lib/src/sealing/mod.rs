@@ -52,7 +52,7 @@ pub use handing_out::HandedOut;
 pub use owner::SealChange;
 
 use conclave_consensus::clients::client::secrets::decryption;
-use conclave_consensus::execution::kv::call::Revision;
+use conclave_consensus::common::kv::call::Revision;
 use conclave_crypto::envelope::Envelope;
 use std::sync::Arc;
 use std::time::Instant;

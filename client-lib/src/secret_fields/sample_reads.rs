@@ -3,8 +3,8 @@
 use conclave_application::Forms;
 use conclave_config::home::samples_file::SamplesFile;
 use conclave_consensus::clients::frames::read_wire::Consistency;
+use conclave_consensus::common::applications::{Advice, Inquiry};
 use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::applications::{Advice, Inquiry};
 use conclave_consensus::execution::governance::{Deployments, Operation, Reply};
 use std::collections::BTreeSet;
 use std::sync::Arc;

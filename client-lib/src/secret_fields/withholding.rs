@@ -4,7 +4,7 @@ use conclave_application::Input;
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::clients::sealing::Withheld;
 use conclave_consensus::clients::sealing::inputs::envelopes_in;
-use conclave_consensus::execution::applications::{Advice, Failure, Inquiry};
+use conclave_consensus::common::applications::{Advice, Failure, Inquiry};
 use std::time::Instant;
 
 use super::sample_reads::{ApplicationList, ApplicationSamples};

@@ -2,7 +2,8 @@
 //! command lines of both, so that they take the same flags and end in the same way.
 
 use clap::{Args, Parser};
-use conclave_config::{Algorithm, ExitCode, Protocol};
+use conclave_config::ExitCode;
+use conclave_consensus::common::protocols::Protocol;
 use conclave_consensus::common::quorum::Faults;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -75,7 +76,7 @@ impl Demo {
 }
 
 fn protocol_that_tolerates_lies(name: &str) -> Result<Protocol, String> {
-    let protocol = name.parse::<Algorithm>().map_err(|error| error.to_string())?;
+    let protocol = conclave_config::protocol::parse(name).map_err(|error| error.to_string())?;
     if !Faults::tolerated_by(protocol.name()).replicas_may_lie() {
         return Err(format!(
             "a replica lies in the story, and {protocol} tolerates no lies; its last two steps show what a lie does there"

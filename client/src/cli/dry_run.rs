@@ -6,7 +6,7 @@ use conclave_client_lib::internal::input_of;
 use conclave_client_lib::text::{insert_bytes, one_line};
 use conclave_config::ExitCode;
 use conclave_consensus::clients::events::{emitted_json, one_line_of_json};
-use conclave_consensus::execution::applications::{DryRun, Failure as Reason, Kind};
+use conclave_consensus::common::applications::{DryRun, Failure as Reason, Kind};
 use serde_json::{Map, Value, json};
 
 use super::common::{Common, closing};

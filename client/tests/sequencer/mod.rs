@@ -13,21 +13,22 @@ use conclave_client::cli::for_demo::Network;
 use conclave_config::ConfigError;
 use conclave_config::home::client_config::ClientHome;
 use conclave_config::testnet::{Testnet, TestnetOptions, testnet};
-use conclave_consensus::agreement::engine::{Committed, EngineStatus};
 use conclave_consensus::clients::frames::browse_wire::{self, Frame, Query, Reply};
 use conclave_consensus::clients::frames::client_wire::{
     ClientFrame, NodeFrame, NodeStatus, StatusDetails,
 };
 use conclave_consensus::clients::frames::epoch_wire::{self, Announcement, Settings};
 use conclave_consensus::clients::frames::read_wire::{self, Answer, Question};
-use conclave_consensus::clients::frames::seal_wire::SealAnnouncement;
 use conclave_consensus::clients::server::browse_server::BrowseServer;
+use conclave_consensus::common::decision::Committed;
+use conclave_consensus::common::engine_status::EngineStatus;
 use conclave_consensus::common::message::{Batch, SignedRequest};
 use conclave_consensus::common::outcome::Found;
 use conclave_consensus::common::types::{ClientId, Epoch, ReplicaId, Sequence, Timestamp};
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::executor::Executor;
 use conclave_consensus::execution::memory_storage::MemoryStorage;
+use conclave_consensus::host::seal_announcement;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::framing::{
     CloseCode, FrameAssembler, Hello, PROTOCOL_VERSION, Role, frame_header,
@@ -236,7 +237,7 @@ async fn serve(
         let replica = &shared.lock().unwrap().replicas[usize::from(id.0)];
         if replica.mode != Mode::Rejoining {
             let _ = out.send(
-                SealAnnouncement::of(replica.executor.registry())
+                seal_announcement(replica.executor.registry())
                     .encode(version.supports(Capability::InForce)),
             );
         }

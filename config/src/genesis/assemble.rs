@@ -6,12 +6,13 @@
 use crate::bounded;
 use crate::error::ConfigError;
 use crate::files::write_file;
-use crate::genesis::{founders::Founders, text::render};
+use crate::genesis::founders::Founders;
+use crate::genesis::text::render;
 use crate::parse::document::shown;
 use crate::parse::name;
-use crate::protocol::Algorithm;
 use conclave_consensus::common::limits;
 use conclave_consensus::common::membership::{Genesis, Limits, Membership};
+use conclave_consensus::common::protocols::Algorithm;
 use conclave_consensus::common::types::{Epoch, ReplicaId};
 use conclave_consensus::execution::governance::FirstKeys;
 use std::collections::{BTreeMap, BTreeSet};
@@ -56,7 +57,7 @@ pub fn assemble(options: &AssembleOptions) -> Result<Founding, ConfigError> {
     let mut clients = Vec::from_iter(keys.values().map(FirstKeys::client_entry));
     clients.sort_by_key(|client| client.key);
     let count = members.len();
-    options.protocol.check_replicas(count).map_err(|expected| {
+    crate::protocol::check_replicas(options.protocol, count).map_err(|expected| {
         ConfigError::Option(format!("the join files name {count} replicas; {expected}"))
     })?;
     limits::check(&options.limits, count).map_err(|(_, message)| ConfigError::Option(message))?;

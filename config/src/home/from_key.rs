@@ -11,8 +11,8 @@ use super::{FirstOwner, InitOptions, default_http, node_config, node_text, refer
 use crate::error::ConfigError;
 use crate::files::{HomePaths, create_directory, replace_file};
 use crate::genesis;
-use crate::protocol::Algorithm;
 use conclave_consensus::common::membership::{Genesis, Member};
+use conclave_consensus::common::protocols::Algorithm;
 use conclave_consensus::common::version::{ClusterVersion, LeftBehind};
 use conclave_crypto::{PublicKey, SecretKey};
 use std::path::Path;

@@ -34,7 +34,6 @@ pub mod owner_file;
 pub mod ownership;
 pub mod recipient_file;
 pub mod replica_keys;
-pub mod restoring;
 #[doc(hidden)]
 pub mod samples_file;
 pub mod seals_file;
@@ -44,13 +43,10 @@ use crate::files::{
     HomePaths, complete, create_directory, create_private_directory, holds_nothing,
     is_of_the_file_system, partial, write_partial,
 };
-use crate::genesis;
 use crate::genesis::assemble::{self, Founding};
-use crate::genesis::join_file;
 use crate::genesis::text::quoted;
-use crate::protocol::Algorithm;
+use crate::genesis::{self, join_file};
 use client_home::write_client;
-use conclave_consensus::agreement::engine::Record;
 use conclave_consensus::common::join::{Join, Seat};
 use conclave_consensus::common::membership::{Genesis, Member};
 use conclave_consensus::common::types::ReplicaId;
@@ -62,10 +58,9 @@ use consent_file::ConsentFile;
 use members_file::MembersFile;
 use node_config::NodeConfig;
 use owner_file::OwnerFile;
-use std::fs;
-use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 /// The entries of a node's home that hold its consent and its owner.
 const GOVERNANCE_FILES: [&str; 3] =
@@ -96,8 +91,6 @@ pub struct NewReplica<'a> {
     pub member: &'a Member,
     /// Its private key.
     pub key: &'a SecretKey,
-    /// The records with which its journal starts.
-    pub records: &'a [Record],
 }
 
 /// The options of [`init`].
@@ -340,15 +333,12 @@ pub(crate) fn write_node<E: From<ConfigError>>(
         return Err(ConfigError::Option(message).into());
     }
     let cluster = genesis.cluster();
-    let records = genesis.protocol.parse::<Algorithm>()?.engine().initial_records();
     create_directory(home)?;
     // This file is written before the journal, so that a journal without it is never taken for half made.
     write_partial(&file, &node_text(cluster, member, place, http))?;
     let made = create_private_directory(&data)
         .map_err(E::from)
-        .and_then(|()| {
-            prepare(&NewReplica { data: &data, genesis, cluster, member, key, records: &records })
-        })
+        .and_then(|()| prepare(&NewReplica { data: &data, genesis, cluster, member, key }))
         .and_then(|()| complete(&file).map_err(E::from));
     if made.is_err() {
         // The first error is the one that tells the operator something. A `node.toml` without its journal would look like a

@@ -4,7 +4,7 @@
 //! of, are only in journals. Each engine reads its records into a [`Journaled`], and [`candidates`] chooses among those
 //! of several replicas by the rule with which the protocol starts a view or term.
 
-use crate::agreement::engine::Committed;
+use crate::common::decision::Committed;
 use crate::common::types::{Sequence, Term, View};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

@@ -7,11 +7,9 @@
 //! The age counts from the moment at which the ledger finished the checkpoint. So marks never queue up behind slow
 //! checkpoints, and a ledger that is always busy with regular ones gets none.
 
+use crate::common::decision::HONOURED_AFTER_MS;
 use crate::common::message::Batch;
 use crate::common::types::{Sequence, Timestamp};
-
-/// A marked batch is a checkpoint if the last checkpoint is at least this much older, milliseconds.
-pub(crate) const HONOURED_AFTER_MS: u64 = 1_000;
 
 /// The age of the last checkpoint from which on batches are marked, milliseconds.
 const AGE_MS: u64 = 2_000;

@@ -31,4 +31,4 @@ mod round_trips;
 pub mod statements;
 mod successors;
 pub mod tendermint;
-mod verifier;
+pub mod verifier;

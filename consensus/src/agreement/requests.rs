@@ -46,7 +46,6 @@ use restriction::Restriction;
 use share::{Account, Route, SHARE_MIN, Shares};
 use turns::Turns;
 
-pub use crate::common::size::slow_link_ms;
 pub use forwarding::{FORWARD_ITEMS_MAX, frames};
 pub use pace::Pace;
 

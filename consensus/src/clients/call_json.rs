@@ -3,7 +3,7 @@
 //!
 //! Other JSON names heights `create_revision` and `mod_revision`. So a key's revisions are `created` and `revision` here.
 
-use crate::execution::kv::call::{
+use crate::common::kv::call::{
     Call, CallError, Compare, Entry, KeyRange, LeaseCall, LeaseId, LeaseResponse, Op, OpResult,
     PutLease, Range, Renewal, Reply, Response, SortBy, Target,
 };

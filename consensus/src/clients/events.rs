@@ -6,9 +6,9 @@
 
 use crate::clients::client::watch::WatchOptions;
 use crate::clients::frames::page_wire::{Page, PageQuery};
+use crate::common::applications::{EventHead, EventId, EventRecord};
+use crate::common::kv::call::{KeyRange, Range, Revision};
 use crate::common::wire;
-use crate::execution::applications::{EventHead, EventId, EventRecord};
-use crate::execution::kv::call::{KeyRange, Range, Revision};
 use conclave_application::host::Emitted;
 use conclave_crypto::{mistake, reached};
 use serde::de::IgnoredAny;

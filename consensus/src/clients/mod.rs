@@ -27,10 +27,3 @@ pub mod lock;
 pub mod receipt;
 pub mod sealing;
 pub mod server;
-
-// These flat names were released, and stay for programs outside the workspace.
-pub use client::{client_session, epoch_follower, page_reader, quorum_reader, watch};
-pub use frames::{
-    browse_wire, client_wire, epoch_wire, feed_wire, lease_timers, page_wire, read_batch, read_wire,
-};
-pub use server::{browse_server, page_server, reads};

@@ -10,12 +10,12 @@ use crate::common::types::{Epoch, ReplicaId, Sequence, Timestamp};
 use crate::common::version::Switch;
 use crate::common::wire::{self, WireError};
 use conclave_crypto::digest::{Digest, digest};
-use conclave_crypto::merkle::MerklePath;
+use conclave_crypto::merkle::{MerklePath, MerkleTree};
 use conclave_crypto::signature::{Signable, Signature, Signed};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-pub use super::kind;
+use super::kind;
 pub(crate) use super::request::unsigned;
 pub use super::request::{
     REQUEST_WINDOW, Request, RequestBody, RequestError, RequestKey, SignedRequest,
@@ -379,4 +379,21 @@ pub struct BlockReplies {
     pub attestation: Signature,
     /// The answers, in block order.
     pub results: Vec<ResultEntry>,
+}
+
+/// The answer to one request of a block.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BlockResult {
+    /// The request's digest.
+    pub request: Digest,
+    /// The encoding of its [`crate::common::outcome::Outcome`].
+    #[serde(with = "serde_bytes")]
+    pub outcome: Vec<u8>,
+}
+
+/// The tree over a block's results.
+#[must_use]
+pub fn results_tree(results: &[BlockResult]) -> MerkleTree {
+    let leaf = |result: &BlockResult| result_leaf(&result.request, &result.outcome);
+    MerkleTree::new(results.iter().map(leaf).collect())
 }

@@ -108,3 +108,12 @@ counter!(Timestamp);
 
 /// A client is its public key, so that a signature is checked without any state.
 pub type ClientId = conclave_crypto::keys::PublicKey;
+
+/// A place in the ledger: the block, and the request in it. Ordered as executed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct RequestPosition {
+    /// The block's height.
+    pub height: Sequence,
+    /// The request's index in the block, from 0.
+    pub index: u32,
+}

@@ -7,9 +7,9 @@
 //! Memory: the undo log keeps the old values of every batch since the last sync, so without syncs it grows without a
 //! bound.
 
+use crate::common::table::{StorageError, Table};
 use crate::execution::storage::{
-    Durability, Entry, Snapshot, Storage, StorageError, Table, TableReader, Visitor, Write,
-    WriteBatch,
+    Durability, Entry, Snapshot, Storage, TableReader, Visitor, Write, WriteBatch,
 };
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::collections::BTreeMap;

@@ -3,7 +3,7 @@
 //! [`executor`] runs the batches on the [`state_machine`], which is a key-value store ([`kv`]), admits each request once
 //! ([`sessions`], [`registry`]), and chains the blocks in the [`ledger`]. A block's changes gather in an [`overlay`] and
 //! reach the [`storage`] in one write. [`governance`] changes members, clients and limits.
-//! [`state_trie`] is the digest of the whole state that replicas compare. A [`state_proof`] shows single rows of it
+//! [`state_trie`] is the digest of the whole state that replicas compare. A [`state_proof`](crate::common::state_proof) shows single rows of it
 //! to a client, among them the [`anchors`] of old blocks.
 //! A state that was fetched from peers enters the ledger through [`staging`]. [`history`] links the changes of each key.
 //! The [`past`] of a range of keys is derived from the blocks.
@@ -15,6 +15,7 @@
 pub mod anchors;
 pub mod applications;
 pub mod changelog;
+pub mod clearance;
 pub mod executor;
 pub mod governance;
 pub mod history;
@@ -30,6 +31,5 @@ pub mod sessions;
 pub mod snapshot_file;
 pub mod staging;
 pub mod state_machine;
-pub mod state_proof;
 pub mod state_trie;
 pub mod storage;

@@ -7,11 +7,13 @@
 
 mod gaps;
 
+use crate::common::kv::after;
+use crate::common::table::{StorageError, Table};
 use crate::common::types::Sequence;
 use crate::execution::changelog::Recording;
 use crate::execution::history::Replaced;
 use crate::execution::state_machine::StateView;
-use crate::execution::storage::{Storage, StorageError, Table, TableReader, Visitor, WriteBatch};
+use crate::execution::storage::{Storage, TableReader, Visitor, WriteBatch};
 use gaps::{EmptyRanges, Gaps, visit_storage};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -156,15 +158,6 @@ impl Merge<'_> {
             self.gaps.borrow_mut().add(from, to);
         }
     }
-}
-
-/// The smallest key above this one.
-#[must_use]
-pub fn after(key: &[u8]) -> Vec<u8> {
-    let mut next = Vec::with_capacity(key.len() + 1);
-    next.extend_from_slice(key);
-    next.push(0);
-    next
 }
 
 /// One block's writes over the storage.

@@ -5,10 +5,11 @@
 //! [`StateView`], so that a block becomes visible as a whole.
 
 use crate::common::membership::{ClientEntry, Limits};
+use crate::common::table::{StorageError, Table};
 use crate::common::types::{Sequence, Timestamp};
 use crate::execution::changelog::Recording;
 use crate::execution::kv::Budget;
-use crate::execution::storage::{StorageError, Table, TableReader};
+use crate::execution::storage::TableReader;
 
 /// The facts about its block, its client and the cluster that a transaction may use.
 #[derive(Debug, Clone)]

@@ -3,10 +3,11 @@
 use crate::clients::frames::epoch_wire::{Announcement, Settings};
 use crate::common::configuration::Configuration;
 use crate::common::epoch_chain::EpochLink;
+use crate::common::table::StorageError;
 use crate::common::types::Epoch;
 use crate::execution::executor::Executor;
 use crate::execution::state_machine::StateMachine;
-use crate::execution::storage::{Storage, StorageError};
+use crate::execution::storage::Storage;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -2,10 +2,12 @@
 //! behind.
 
 use super::LedgerTask;
-use crate::agreement::engine::{Engine, Evidence};
+use crate::agreement::engine::Engine;
+use crate::agreement::evidence::Evidence;
+use crate::common::table::StorageError;
 use crate::common::types::{Epoch, ReplicaId, Sequence};
 use crate::execution::ledger::{BatchSupplier, CheckpointJob, LedgerHandle};
-use crate::execution::storage::{Storage, StorageError};
+use crate::execution::storage::Storage;
 use std::sync::Arc;
 
 /// One piece of slow work.

@@ -7,8 +7,9 @@
 
 use crate::agreement::evidence::{Accusation, EVIDENCE_BYTES_MAX, Evidence, EvidenceFile};
 use crate::common::epoch_chain::{ChainError, EpochChain, EpochLink};
+use crate::common::table::{StorageError, Table};
 use crate::execution::ledger::LedgerHandle;
-use crate::execution::storage::{Durability, Storage, StorageError, Table, WriteBatch};
+use crate::execution::storage::{Durability, Storage, WriteBatch};
 use conclave_crypto::digest::Digest;
 use std::sync::Arc;
 

@@ -5,11 +5,12 @@
 //! that block asked for, so that a busy owner slows the filling and not the other way round. While a state is fetched
 //! or installed no blocks are asked for, since the new state changes which blocks are missing.
 
-use crate::agreement::engine::Committed;
+use crate::common::decision::Committed;
 use crate::common::membership::Membership;
+use crate::common::table::StorageError;
 use crate::common::types::{ReplicaId, Sequence};
 use crate::execution::ledger::{LedgerHandle, StoredBlock};
-use crate::execution::storage::{Storage, StorageError};
+use crate::execution::storage::Storage;
 use crate::state_sync::{OlderAnswer, OlderBlocks, TransferMessage};
 use conclave_crypto::mistake;
 

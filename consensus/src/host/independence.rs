@@ -3,7 +3,8 @@
 //! Other replicas rely on a quorum in three places: for the signatures in a decided batch, for a state that they fetch, and
 //! for the state that replaces theirs after a difference. An independent replica does none of that, so it cannot repair itself.
 
-use crate::agreement::engine::{Committed, Verifier};
+use crate::agreement::verifier::Verifier;
+use crate::common::decision::Committed;
 use crate::common::message::CheckpointCertificate;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::{mistake, reached};

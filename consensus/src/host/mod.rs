@@ -19,12 +19,12 @@
 mod abuse;
 mod announcing;
 mod background;
-mod clearance;
 mod evidence;
 mod feeds;
 mod filling;
 mod independence;
 mod ingress;
+pub mod journals;
 mod leases;
 mod ledger;
 mod notices;
@@ -32,6 +32,7 @@ mod pages;
 mod pruning;
 mod recent;
 mod replica;
+pub mod restoring;
 mod routes;
 mod seal_announcing;
 mod transfer;
@@ -39,7 +40,6 @@ mod transfer;
 pub use abuse::{Debts, Offence};
 pub use announcing::Announce;
 pub use background::{BackgroundHost, BackgroundTask};
-pub use clearance::Clearance;
 pub use evidence::{EvidenceKeeper, Examined, NewFault};
 pub use feeds::{FeedHost, FeedLinks, RecentChanges, feed_request};
 pub use filling::CertificateCheck;
@@ -50,9 +50,7 @@ pub use ledger::{
 };
 pub use notices::Notices;
 pub use pages::{PagesServed, Paging, Scan};
-pub use pruning::{Retention, SnapshotOutcome};
+pub use pruning::SnapshotOutcome;
 pub use replica::{ReplicaEvent, ReplicaHost, ReplicaOutput};
+pub use seal_announcing::seal_announcement;
 pub use transfer::{TransferHost, TransferNote, TransferOutput, TransferTask};
-
-// These names were released, and stay for programs outside the workspace.
-pub use ingress::{IngressHost as GatewayHost, IngressOutput as GatewayOutput};

@@ -11,13 +11,15 @@
 #[cfg(test)]
 mod tests;
 
-use super::Clearance;
+use crate::common::retention::Retention;
+use crate::common::table::{StorageError, Table};
+use crate::common::transfer_target::TransferTarget;
 use crate::common::types::Sequence;
+use crate::execution::clearance::Clearance;
 use crate::execution::ledger::{self, LedgerHandle, StateAt};
 use crate::execution::own_snapshot::{OwnSnapshot, Saving, SavingStep};
 use crate::execution::registry;
-use crate::execution::staging::TransferTarget;
-use crate::execution::storage::{Storage, StorageError, Table};
+use crate::execution::storage::Storage;
 use conclave_crypto::{mistake, reached, simulation};
 use std::sync::Arc;
 
@@ -38,15 +40,6 @@ const WEIGHED_MAX: (u64, u64) = (1_024, 4 << 20);
 
 /// The floor moves when that removes at least one block in so many, since each move costs a compaction.
 const MOVES_PER_WINDOW: u64 = 8;
-
-/// The blocks that a replica keeps.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Retention {
-    /// A block is kept until the ledger's time is this much later than its own.
-    pub keep_ms: u64,
-    /// A new snapshot is saved only when the blocks since the last one outweigh both that snapshot and this.
-    pub snapshot_after_bytes: u64,
-}
 
 /// The end of an attempt to save a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,11 +3,13 @@
 use super::announcing::Announce;
 use crate::clients::frames::seal_wire::SealAnnouncement;
 use crate::execution::executor::Executor;
+use crate::execution::registry::Registry;
 use crate::execution::state_machine::StateMachine;
 use crate::execution::storage::Storage;
 use conclave_crypto::mistake;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// Shared by the thread that accepts connections and the ledger's owner.
 pub(super) struct SealAnnouncer<C>(Mutex<State<C>>);
@@ -61,7 +63,7 @@ impl<C: Copy + Ord> SealAnnouncer<C> {
         {
             return None;
         }
-        let current = SealAnnouncement::of(registry);
+        let current = seal_announcement(registry);
         if state.current.replace(current.clone()).is_some() && mistake!("seal-change-unannounced") {
             return None;
         }
@@ -69,5 +71,17 @@ impl<C: Copy + Ord> SealAnnouncer<C> {
             let to = state.followers.iter().filter(|(_, it)| **it == has_in_force);
             Announce { frame: current.encode(has_in_force), to: to.map(|(it, _)| *it).collect() }
         }))
+    }
+}
+
+/// The announcement of a ledger with this registry.
+#[must_use]
+pub fn seal_announcement(registry: &Registry) -> SealAnnouncement {
+    SealAnnouncement {
+        epoch: registry.membership().epoch,
+        members: registry.membership_digest(),
+        changed: registry.seals().changed,
+        seals: registry.seals_digest(),
+        in_force: Some(Arc::new(registry.in_force())),
     }
 }

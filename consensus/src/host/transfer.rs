@@ -7,17 +7,20 @@
 //!
 //! This host knows which states peers still read, so it also drives the pruning of blocks.
 
-use super::Clearance;
 use super::LedgerTask;
 use super::filling::{CertificateCheck, Filled, Filling};
-use super::pruning::{Pruner, Pruning, Retention, Served, SnapshotOutcome, state_bytes};
+use super::pruning::{Pruner, Pruning, Served, SnapshotOutcome, state_bytes};
 use crate::common::epoch_chain::{ChainError, MemberKeys};
 use crate::common::membership::Membership;
 use crate::common::message::EpochEnd;
+use crate::common::retention::Retention;
+use crate::common::table::{StorageError, Table};
+use crate::common::transfer_target::TransferTarget;
 use crate::common::types::{ReplicaId, Sequence};
+use crate::execution::clearance::Clearance;
 use crate::execution::ledger::{LedgerHandle, StateAt};
-use crate::execution::staging::{FetchNumber, TransferTarget};
-use crate::execution::storage::{Durability, Storage, StorageError, Table};
+use crate::execution::staging::FetchNumber;
+use crate::execution::storage::{Durability, Storage};
 use crate::state_sync::{
     Blame, FetchAction, Fetched, Progress, ProvenEpochs, Serving, StateFetch, TransferMessage,
 };

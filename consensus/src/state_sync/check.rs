@@ -2,9 +2,9 @@
 
 use super::message::Item;
 use super::task::Task;
+use crate::common::state_trie::{Node, NodeError, PAGE_LEAVES_MAX};
 use crate::execution::staging::row_list::ListedRow;
 use crate::execution::staging::table::is_value_of;
-use crate::execution::state_trie::{Node, NodeError, PAGE_LEAVES_MAX};
 use conclave_crypto::mistake;
 
 /// The fault in an answer that no correct peer sends.

@@ -12,11 +12,13 @@ use super::{
     Blame, OlderAnswer, OlderBlocks, Progress, StateSync, SyncAction, TargetSearch, TransferMessage,
 };
 use crate::common::epoch_chain::{ChainError, EpochChain, MemberKeys};
+use crate::common::table::{StorageError, Table};
+use crate::common::transfer_target::TransferTarget;
 use crate::common::types::{ReplicaId, Sequence};
 use crate::common::wire;
 use crate::execution::ledger::{height_key, results_key};
-use crate::execution::staging::{FetchNumber, TransferTarget};
-use crate::execution::storage::{Snapshot, StorageError, Table, WriteBatch};
+use crate::execution::staging::FetchNumber;
+use crate::execution::storage::{Snapshot, WriteBatch};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::reached;
 use std::collections::BTreeMap;

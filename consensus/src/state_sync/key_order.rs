@@ -13,10 +13,11 @@
 
 use super::message::{ROWS_MAX, TRANSFER_BYTES_MAX};
 use super::task::Part;
+use crate::common::state_trie::{Leaf, Position};
+use crate::common::table::StorageError;
 use crate::execution::staging::row_list::{self, KEYS_BYTES_MAX, ListCursor, ListedRow};
 use crate::execution::staging::table;
-use crate::execution::state_trie::{Leaf, Position};
-use crate::execution::storage::{Snapshot, StorageError, WriteBatch};
+use crate::execution::storage::{Snapshot, WriteBatch};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::reached;
 use std::sync::Arc;

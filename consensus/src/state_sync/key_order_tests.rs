@@ -5,10 +5,13 @@
 use super::serve_bulk::{serve_rows, serve_subtrees};
 use super::tests::{Rows, content, many, pair, state, target_of};
 use super::*;
+use crate::common::state_trie::{Position, leaf_digest, value_digest};
+use crate::common::table::Table;
 use crate::common::types::{ReplicaId, Sequence};
 use crate::execution::memory_storage::MemoryStorage;
-use crate::execution::state_trie::{Position, leaf_digest, value_digest};
-use crate::execution::storage::{Durability, Snapshot, Storage, Table, TableReader, WriteBatch};
+use crate::execution::staging::Swap;
+use crate::execution::staging::SwapStep;
+use crate::execution::storage::{Durability, Snapshot, Storage, TableReader, WriteBatch};
 use proptest::prelude::*;
 use serde_bytes::ByteBuf;
 use std::collections::VecDeque;

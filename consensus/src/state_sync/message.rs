@@ -1,10 +1,10 @@
 //! The messages by which replicas transfer certified state and the blocks below it.
 
 use crate::common::message::EpochEnd;
+use crate::common::state_trie::Position;
+use crate::common::transfer_target::TransferTarget;
 use crate::common::types::{Epoch, Sequence};
 use crate::common::wire::{self, WireError};
-use crate::execution::staging::TransferTarget;
-use crate::execution::state_trie::Position;
 use conclave_crypto::digest::Digest;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;

@@ -62,7 +62,3 @@ pub(crate) use proven_epochs::ProvenEpochs;
 pub use serve_parts::{serve, serve_blocks};
 pub use server::Serving;
 pub use target_search::TargetSearch;
-
-// These paths were released, and stay for programs outside the workspace.
-pub use crate::agreement::installation::Installation;
-pub use crate::execution::staging::{FetchNumber, Swap, SwapError, SwapStep, TransferTarget};

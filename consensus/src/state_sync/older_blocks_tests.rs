@@ -1,11 +1,11 @@
 #![allow(clippy::wildcard_enum_match_arm, reason = "tests pick one kind of message out of many")]
 
 use super::*;
+use crate::common::kv::Transaction;
 use crate::common::quorum::Faults;
 use crate::execution::executor::fixture::{
     ADMIN, block, install, open, open_session, run, run_with_checkpoint, served, submit,
 };
-use crate::execution::kv::Transaction;
 use crate::execution::ledger::LedgerHandle;
 use crate::execution::memory_storage::MemoryStorage;
 use crate::state_sync::{BLOCKS_MAX, Serving, serve_blocks};

@@ -9,8 +9,8 @@
 //! and if it is replaced before they have read it, the parts that they staged count for the next.
 
 use crate::common::quorum::Quorums;
+use crate::common::transfer_target::TransferTarget;
 use crate::common::types::{ReplicaId, Sequence};
-use crate::execution::staging::TransferTarget;
 use conclave_crypto::reached;
 use std::collections::BTreeMap;
 

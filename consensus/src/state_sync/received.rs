@@ -3,7 +3,7 @@
 use super::check::{Blame, check, check_row};
 use super::message::Item;
 use super::task::Part;
-use crate::execution::state_trie::Node;
+use crate::common::state_trie::Node;
 use serde_bytes::ByteBuf;
 
 /// What a reply of any kind holds for one part.

@@ -5,10 +5,11 @@ use super::message::Item;
 use super::missing_parts::{StateSync, SyncAction};
 use super::received::Received;
 use super::task::{Part, Task};
+use crate::common::state_trie::Node;
+use crate::common::table::{StorageError, Table};
 use crate::execution::staging::own_state::LocalState;
 use crate::execution::staging::table::staged_value_key;
-use crate::execution::state_trie::Node;
-use crate::execution::storage::{StorageError, Table, WriteBatch};
+use crate::execution::storage::WriteBatch;
 use conclave_crypto::reached;
 use serde_bytes::ByteBuf;
 

@@ -1,9 +1,10 @@
 //! Answering requests for whole subtrees and for rows by key, both of which read the storage in sequence.
 
 use super::message::{RowWant, TRANSFER_BYTES_MAX, TransferMessage};
+use crate::common::state_trie::{Position, leaf_digest, replicated, value_digest};
+use crate::common::table::{StorageError, Table};
 use crate::execution::staging::sorted::{SEEK_BYTES, read_sorted};
-use crate::execution::state_trie::{Position, leaf_digest, replicated, value_digest};
-use crate::execution::storage::{Snapshot, StorageError, Table};
+use crate::execution::storage::Snapshot;
 use serde_bytes::ByteBuf;
 use std::ops::ControlFlow;
 

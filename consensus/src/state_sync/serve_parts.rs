@@ -3,10 +3,12 @@
 use super::message::{
     BLOCKS_MAX, Item, PART_BYTES_MAX, TRANSFER_BYTES_MAX, TransferMessage, TransferRequest, Want,
 };
+use crate::common::state_trie::{Leaf, Node, leaf_digest, replicated, value_digest};
+use crate::common::table::StorageError;
 use crate::common::types::Sequence;
 use crate::execution::ledger::LedgerHandle;
-use crate::execution::state_trie::{Leaf, Node, leaf_digest, load, replicated, value_digest};
-use crate::execution::storage::{Snapshot, Storage, StorageError};
+use crate::execution::state_trie::load;
+use crate::execution::storage::{Snapshot, Storage};
 use serde_bytes::ByteBuf;
 
 /// Answers a request from a state: `trie` is a snapshot in which the trie stands at the requested checkpoint, `state`

@@ -6,11 +6,12 @@ use super::serve_bulk::{serve_rows, serve_subtrees};
 use super::serve_parts::{serve, serve_blocks};
 use crate::common::allowance::ByteRate;
 use crate::common::quorum::Quorums;
+use crate::common::table::StorageError;
+use crate::common::transfer_target::TransferTarget;
 use crate::common::types::{ReplicaId, Sequence};
 use crate::common::wire;
 use crate::execution::ledger::{LedgerHandle, StateAt};
-use crate::execution::staging::TransferTarget;
-use crate::execution::storage::{Storage, StorageError};
+use crate::execution::storage::Storage;
 use std::collections::BTreeMap;
 
 /// Bytes of state and blocks served to all peers together in a second. Each peer has an equal share, so that catching

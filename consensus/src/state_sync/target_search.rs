@@ -14,8 +14,8 @@
 //! lead it through all old states one by one. So such a replica hears a whole round, and takes the highest target.
 
 use crate::common::quorum::Quorums;
+use crate::common::transfer_target::TransferTarget;
 use crate::common::types::{ReplicaId, Sequence};
-use crate::execution::staging::TransferTarget;
 use conclave_crypto::reached;
 use std::collections::{BTreeMap, BTreeSet};
 

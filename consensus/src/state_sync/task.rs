@@ -1,10 +1,10 @@
 //! The parts of a target that are still to be fetched.
 
 use super::message::Want;
+use crate::common::state_trie::{Leaf, Position};
 use crate::execution::staging::own_state::LocalState;
 use crate::execution::staging::row_list::ListedRow;
 use crate::execution::staging::table::Expected;
-use crate::execution::state_trie::{Leaf, Position};
 use conclave_crypto::digest::Digest;
 use std::sync::Arc;
 

@@ -2,10 +2,16 @@
 
 use super::*;
 use crate::common::message::{BlockHeader, Checkpoint, CheckpointCertificate};
+use crate::common::state_trie::{Position, path};
+use crate::common::table::Table;
+use crate::common::transfer_target::TransferTarget;
 use crate::common::types::{Epoch, ReplicaId, Sequence, Timestamp};
 use crate::execution::memory_storage::MemoryStorage;
-use crate::execution::state_trie::{self, DirtyLeaf, Position};
-use crate::execution::storage::{Durability, Entry, Storage, Table, TableReader, WriteBatch};
+use crate::execution::staging::Swap;
+use crate::execution::staging::SwapError;
+use crate::execution::staging::SwapStep;
+use crate::execution::state_trie::{self, DirtyLeaf};
+use crate::execution::storage::{Durability, Entry, Storage, TableReader, WriteBatch};
 use conclave_crypto::digest::Digest;
 use proptest::prelude::*;
 use std::collections::BTreeMap;
@@ -15,9 +21,9 @@ pub(super) type Rows = BTreeMap<(Table, Vec<u8>), Vec<u8>>;
 /// A storage with these rows and their trie.
 pub(super) fn state(rows: &Rows) -> MemoryStorage {
     let storage = MemoryStorage::new();
-    let dirty = rows.iter().map(|((table, key), value)| {
-        (state_trie::path(*table, key), DirtyLeaf::new(*table, key, Some(value)))
-    });
+    let dirty = rows
+        .iter()
+        .map(|((table, key), value)| (path(*table, key), DirtyLeaf::new(*table, key, Some(value))));
     let (_, mut batch) = state_trie::update(&*storage.snapshot().unwrap(), dirty).unwrap();
     for ((table, key), value) in rows {
         batch.put(*table, key.clone(), value.clone());

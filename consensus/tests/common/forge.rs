@@ -1,14 +1,14 @@
 //! Messages that a traitor can sign: any content, but only under a key that it holds.
 
 use super::fixture::replica_key;
-use conclave_consensus::agreement::pbft::certificate::{
-    CommitCertificate, PreparedCertificate, Statement,
-};
-use conclave_consensus::agreement::pbft::message::{
-    Decided, Message, NewView, PrePrepare, Sealed, ViewChange, Vote,
-};
+use conclave_consensus::agreement::byzantine::message::Decided;
+use conclave_consensus::agreement::pbft::message::{Message, PrePrepare};
+use conclave_consensus::agreement::statements::certificate::{CommitCertificate, Statement, Vote};
+use conclave_consensus::agreement::statements::prepared::PreparedCertificate;
+use conclave_consensus::agreement::statements::view_change::{NewView, Sealed, ViewChange};
+use conclave_consensus::common::kind;
 use conclave_consensus::common::message::{
-    Batch, Checkpoint, CheckpointCertificate, CheckpointVote, kind,
+    Batch, Checkpoint, CheckpointCertificate, CheckpointVote,
 };
 use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, View};
 use conclave_crypto::digest::Digest;

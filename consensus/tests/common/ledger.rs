@@ -1,11 +1,11 @@
 //! The smallest ledger that an engine can run with: it chains headers, and changes take effect.
 
 use super::governance;
-use conclave_consensus::agreement::engine::{Checkpointed, Committed, NextEpoch};
+use conclave_consensus::common::decision::{Checkpointed, Committed};
 use conclave_consensus::common::epoch_ends::EpochEnds;
 use conclave_consensus::common::membership::{Genesis, Membership};
 use conclave_consensus::common::message::{
-    BlockHeader, Change, Checkpoint, CheckpointCertificate, EpochEnd, LedgerTip,
+    BlockHeader, Change, Checkpoint, CheckpointCertificate, EpochEnd, LedgerTip, NextEpoch,
 };
 use conclave_consensus::common::quorum::Faults;
 use conclave_consensus::common::roster::Roster;

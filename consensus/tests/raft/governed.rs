@@ -3,9 +3,10 @@
 use crate::common::Ledger;
 use crate::common::driver::{Journal, journal_of, truncate};
 use crate::common::fixture::{EPOCH_MS, TICK_MS, genesis, limits, replica_key, request};
-use conclave_consensus::agreement::engine::{Checkpointed, Committed, Effect, Engine, Input, To};
+use conclave_consensus::agreement::engine::{Effect, Engine, Input, To};
 use conclave_consensus::agreement::raft::message::{Append, Entry, Message};
 use conclave_consensus::agreement::raft::{Position, Raft, RaftConfig};
+use conclave_consensus::common::decision::{Checkpointed, Committed};
 use conclave_consensus::common::membership::{Genesis, Member};
 use conclave_consensus::common::message::{Batch, Change, Configure};
 use conclave_consensus::common::roster::{Learner, Roster, Stage};

@@ -3,9 +3,10 @@
 use crate::common::Ledger;
 use crate::common::driver::{Driver, Journal, journal_of, truncate};
 use crate::common::fixture::{EPOCH_MS, TICK_MS, genesis, limits, request};
-use conclave_consensus::agreement::engine::{Committed, Engine, Input, JournalKey, To};
+use conclave_consensus::agreement::engine::{Engine, Input, JournalKey, To};
 use conclave_consensus::agreement::raft::message::{Append, Entry, Message};
 use conclave_consensus::agreement::raft::{Position, Raft, RaftConfig, RecoverError};
+use conclave_consensus::common::decision::Committed;
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::message::{Batch, CheckpointCertificate};
 use conclave_consensus::common::types::{Epoch, ReadToken, ReplicaId, Sequence, Term, Timestamp};

@@ -2,8 +2,8 @@
 
 use super::lone::at;
 use super::relative::Replica;
-use conclave_consensus::agreement::raft::family::Relative;
 use conclave_consensus::agreement::raft::family::message::{Message, Succession};
+use conclave_consensus::common::protocols::Relative;
 use conclave_consensus::common::types::Term;
 
 #[test]

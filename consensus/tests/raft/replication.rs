@@ -1,8 +1,9 @@
 //! §5.3, §5.5, §7 and §8. Quotations are the paper's.
 
 use super::lone::{Lone, append, appended, at, entry, heartbeat};
-use conclave_consensus::agreement::engine::{Engine, Verifier};
+use conclave_consensus::agreement::engine::Engine;
 use conclave_consensus::agreement::raft::message::Message;
+use conclave_consensus::agreement::verifier::Verifier;
 use conclave_consensus::common::message::SignedRequest;
 use conclave_consensus::common::types::{Sequence, Term};
 use conclave_crypto::digest::Digest;

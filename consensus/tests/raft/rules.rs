@@ -181,7 +181,7 @@ fn the_beginning_of_the_log_is_recorded_before_entries_are_dropped() {
     lone.hear(1, heartbeat(1, 16));
     let (header, state_root) = (Digest::ZERO, Digest::ZERO);
     let height = Sequence(16);
-    let checkpointed = conclave_consensus::agreement::engine::Checkpointed {
+    let checkpointed = conclave_consensus::common::decision::Checkpointed {
         height,
         header,
         state_root,

@@ -4,8 +4,8 @@ use super::lone::{appended, at};
 use super::relative::{ID, Replica};
 use crate::common::fixture::request;
 use conclave_consensus::agreement::engine::Input;
-use conclave_consensus::agreement::raft::family::Relative;
 use conclave_consensus::agreement::raft::family::message::{Message, Succession};
+use conclave_consensus::common::protocols::Relative;
 use conclave_consensus::common::types::Term;
 
 /// Lets time pass until this round begins. Returns how long that took.

@@ -2,9 +2,9 @@
 
 use crate::common::cluster::Cluster;
 use crate::common::fixture::replica_key;
-use conclave_consensus::agreement::byzantine::message::{Decided, Shared, Vote};
+use conclave_consensus::agreement::byzantine::message::{Decided, Shared};
 use conclave_consensus::agreement::engine::{DecodeContext, Engine, Reject};
-use conclave_consensus::agreement::statements::certificate::{CommitCertificate, Statement};
+use conclave_consensus::agreement::statements::certificate::{CommitCertificate, Statement, Vote};
 use conclave_consensus::agreement::tendermint::message::{
     Message, OwnVotes, PRECOMMIT, PREVOTE, Polka,
 };

@@ -21,9 +21,9 @@ use crate::common::Ledger;
 use crate::common::driver::Journal;
 use crate::common::fixture::{EPOCH_MS, replica_key, request};
 use crate::common::script::{Script, Scripted, parse};
-use conclave_consensus::agreement::byzantine::message::{Decided, Report, Shared, Vote};
+use conclave_consensus::agreement::byzantine::message::{Decided, Report, Shared};
 use conclave_consensus::agreement::engine::{Engine, JournalKey, Record};
-use conclave_consensus::agreement::statements::certificate::{CommitCertificate, Statement};
+use conclave_consensus::agreement::statements::certificate::{CommitCertificate, Statement, Vote};
 use conclave_consensus::agreement::tendermint::Tendermint;
 use conclave_consensus::agreement::tendermint::message::{
     Message, OwnVotes, PRECOMMIT, PREVOTE, PROPOSAL, Polka, Precommit, Proposal,

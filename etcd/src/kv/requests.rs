@@ -1,8 +1,9 @@
 //! Checks etcd's requests on keys, and turns them into the store's operations.
 
-use conclave_consensus::execution::kv::call::{
-    self, Bounds, Delete, KeyRange, LeaseId, NESTING_MAX, Op, Put, PutLease, Range, Relation,
-    Revision, SortBy, Target, Txn,
+use conclave_consensus::common::kv::Relation;
+use conclave_consensus::common::kv::call::{
+    self, Bounds, Delete, KeyRange, LeaseId, NESTING_MAX, Op, Put, PutLease, Range, Revision,
+    SortBy, Target, Txn,
 };
 use tonic::{Code, Status};
 

@@ -8,7 +8,7 @@
 mod tests;
 
 use conclave_consensus::clients::client::watch::{Update, WatchId, WatchOptions};
-use conclave_consensus::execution::kv::call::{self, Revision};
+use conclave_consensus::common::kv::call::{self, Revision};
 use conclave_http::Permit;
 use futures_util::future::FutureExt as _;
 use futures_util::stream::{self, Fuse, StreamExt as _};

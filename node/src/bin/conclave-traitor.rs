@@ -5,10 +5,10 @@
 
 use clap::{Parser, Subcommand};
 use conclave_config::home::node_config::NodeHome;
-use conclave_config::{Algorithm, Protocol};
 use conclave_consensus::agreement::engine::Engine;
 use conclave_consensus::agreement::pbft::Pbft;
 use conclave_consensus::agreement::tendermint::Tendermint;
+use conclave_consensus::common::protocols::{Algorithm, Protocol};
 use conclave_node::server::{self, EngineStart, Shutdown};
 use conclave_node::traitor::{Attack, Treason, alter_block, lone_leader, start_around};
 use std::io::Read as _;

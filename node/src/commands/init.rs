@@ -3,12 +3,14 @@
 use super::join_file::SeatArgs;
 use super::{CommandError, cluster_version, create_journal, warn_of};
 use conclave_config::genesis::assemble::{self, AssembleOptions, Founding, fingerprint};
-use conclave_config::genesis::{join_file, settings};
-use conclave_config::home::{self, from_key, owner_file, replica_keys};
-use conclave_config::home::{FirstOwner, InitOptions, JoinOptions, Owner};
-use conclave_config::{Algorithm, ExitCode, genesis, shell_word};
+use conclave_config::genesis::{self, join_file, settings};
+use conclave_config::home::{
+    self, FirstOwner, InitOptions, JoinOptions, Owner, from_key, owner_file, replica_keys,
+};
+use conclave_config::{ExitCode, shell_word};
 use conclave_consensus::common::join::Join;
 use conclave_consensus::common::membership::{Genesis, Member};
+use conclave_consensus::common::protocols::Algorithm;
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_crypto::SecretKey;
 use std::io::Write;
@@ -85,7 +87,7 @@ struct FoundingArgs {
     #[arg(long, value_name = "NAME", requires = "founders")]
     name: Option<String>,
     /// With --founders: how the replicas agree.
-    #[arg(long, default_value_t, value_name = "NAME", requires = "founders")]
+    #[arg(long, default_value_t, value_name = "NAME", requires = "founders", value_parser = conclave_config::protocol::parse)]
     protocol: Algorithm,
     /// With --founders: set a limit; repeat it for several.
     #[arg(long, value_name = "NAME=VALUE", requires = "founders")]

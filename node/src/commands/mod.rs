@@ -33,7 +33,9 @@ use conclave_config::program::streams::{
 };
 use conclave_config::{ConfigError, ExitCode, key_exit_code};
 use conclave_consensus::common::membership::Genesis;
+use conclave_consensus::common::protocols::Protocol;
 use conclave_consensus::common::version::ClusterVersion;
+use conclave_consensus::host::journals;
 use conclave_crypto::KeyError;
 use std::fs::File;
 use std::io::{self, ErrorKind, IsTerminal as _, Write as _};
@@ -153,7 +155,8 @@ pub(crate) fn open_exit_code(error: &OpenError) -> ExitCode {
 fn create_journal(replica: &NewReplica<'_>) -> Result<(), CommandError> {
     let path = Kind::Journal.directory(replica.data);
     let resources = SharedResources::default();
-    Journal::create(&path, &replica.cluster, &resources, Layout::Stamped, 0, replica.records)?;
+    let records = journals::initial_records(Protocol::of(replica.genesis));
+    Journal::create(&path, &replica.cluster, &resources, Layout::Stamped, 0, &records)?;
     Ok(())
 }
 

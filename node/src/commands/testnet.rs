@@ -4,8 +4,9 @@ use super::{CommandError, cluster_version, create_journal, warn_of};
 use conclave_config::program::command_line::on_disk;
 use conclave_config::testnet::volumes::{self, Founded};
 use conclave_config::testnet::{BASE_PORT, TestnetOptions, testnet};
-use conclave_config::{Address, AddressError, Algorithm, shell_word};
+use conclave_config::{Address, AddressError, shell_word};
 use conclave_consensus::common::membership::Limits;
+use conclave_consensus::common::protocols::Algorithm;
 use conclave_consensus::common::version::ClusterVersion;
 use std::io::Write as _;
 use std::path::PathBuf;
@@ -23,7 +24,7 @@ pub struct TestnetArgs {
     #[arg(long, value_delimiter = ',', value_name = "NAME,…")]
     organizations: Vec<String>,
     /// How the replicas agree: pbft, tendermint, raft, paxos, vsr or zab.
-    #[arg(long, default_value_t, value_name = "NAME")]
+    #[arg(long, default_value_t, value_name = "NAME", value_parser = conclave_config::protocol::parse)]
     protocol: Algorithm,
     /// Port of replica 0; replica i has this + 10·i, clients the next one, HTTP the one after.
     #[arg(long, default_value_t = BASE_PORT, value_name = "PORT")]

@@ -7,7 +7,7 @@ use crate::runtime::leadership::Cause;
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use conclave_consensus::common::message::kind;
+use conclave_consensus::common::kind;
 use conclave_consensus::common::types::ReplicaId;
 use std::time::Duration;
 

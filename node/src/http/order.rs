@@ -67,7 +67,7 @@ impl<const KIND: u8, T: Serialize + Default> Order<KIND, T> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_consensus::common::message::kind::{SAVE_SNAPSHOT, TRANSFER_LEADERSHIP};
+    use conclave_consensus::common::kind::{SAVE_SNAPSHOT, TRANSFER_LEADERSHIP};
 
     #[test]
     fn an_order_must_be_fresh_of_its_kind_and_signed_by_the_replicas_key() {

@@ -6,7 +6,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use conclave_consensus::agreement::lost_journals::{EchoOrder, EchoState};
-use conclave_consensus::common::message::kind;
+use conclave_consensus::common::kind;
 use serde::{Deserialize, Serialize};
 
 /// The path to which the order is posted.

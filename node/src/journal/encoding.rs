@@ -2,8 +2,9 @@
 
 use super::JournalError;
 use conclave_consensus::agreement::engine::{JournalKey, Record};
+use conclave_consensus::common::table::Table;
 use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::storage::{Table, WriteBatch};
+use conclave_consensus::execution::storage::WriteBatch;
 
 pub(super) const KEY_LOG: &[u8] = b"log";
 pub(super) const KEY_LOG_BYTES: &[u8] = b"log_bytes";

@@ -19,10 +19,9 @@ use super::{LOG_FILE, log_failed};
 use crate::planted::mistake;
 use crate::storage::RocksStorage;
 use conclave_consensus::agreement::engine::{JournalKey, Record};
+use conclave_consensus::common::table::{StorageError, Table};
 use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::storage::{
-    Durability, Storage as _, StorageError, Table, WriteBatch,
-};
+use conclave_consensus::execution::storage::{Durability, Storage as _, WriteBatch};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::sync::Arc;

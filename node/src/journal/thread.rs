@@ -8,8 +8,8 @@
 use super::{Journal, JournalDisk};
 use crate::waking::{Waking, Work};
 use conclave_consensus::agreement::replica::{JournalWrite, WriteNumber};
+use conclave_consensus::common::table::StorageError;
 use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::storage::StorageError;
 use conclave_crypto::cpu_time::Purpose;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};

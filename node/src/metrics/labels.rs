@@ -1,8 +1,9 @@
 //! The values that labels of counters can have. Each list is complete, so that every series exists before its first
 //! event.
 
-use conclave_consensus::agreement::engine::{Reason, Reject};
+use conclave_consensus::agreement::engine::Reject;
 use conclave_consensus::clients::frames::read_wire::Consistency;
+use conclave_consensus::common::engine_status::Reason;
 
 /// Every reason for leaving a view.
 pub(super) const SUSPICIONS: [Reason; 13] = [

@@ -3,10 +3,11 @@
 use super::Shared;
 use crate::storage::RocksStorage;
 use conclave_config::files::{sync_parent, write_whole};
-use conclave_consensus::agreement::engine::Evidence;
-use conclave_consensus::agreement::evidence::{Accusation, EVIDENCE_BYTES_MAX, EvidenceFile};
+use conclave_consensus::agreement::evidence::{
+    Accusation, EVIDENCE_BYTES_MAX, Evidence, EvidenceFile,
+};
 use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::execution::storage::StorageError;
+use conclave_consensus::common::table::StorageError;
 use conclave_consensus::host::{EvidenceKeeper, Examined, NewFault};
 use std::collections::BTreeSet;
 use std::fs::File;

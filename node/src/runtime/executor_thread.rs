@@ -15,19 +15,20 @@ use crate::metrics::gauge;
 use crate::storage::RocksStorage;
 use crate::transport::{ClientEndpointHandle, ConnectionId, PeerMeshHandle, client_frame_max};
 use bytes::Bytes;
-use conclave_consensus::agreement::engine::{Checkpointed, Input};
+use conclave_consensus::agreement::engine::Input;
 use conclave_consensus::clients::frames::client_wire::NodeFrame;
 use conclave_consensus::clients::frames::read_wire::{self, Answer};
 use conclave_consensus::clients::server::reads::Read;
+use conclave_consensus::common::decision::Checkpointed;
 use conclave_consensus::common::message::{BlockHeader, BlockReplies, Checkpoint, SignedRequest};
 use conclave_consensus::common::outcome::{Found, Outcome};
 use conclave_consensus::common::roster::Roster;
 use conclave_consensus::common::rules::Rules;
+use conclave_consensus::common::table::StorageError;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::common::{tagged, wire};
 use conclave_consensus::execution::executor::Executed;
-use conclave_consensus::execution::storage::StorageError;
 use conclave_consensus::host::{
     BackgroundTask, IngressHost, LedgerHost, LedgerNews, LedgerOutput, LedgerTask, Offence,
     ReadOutput, ReadPermission, Recorded, ReplicaEvent, TransferTask,

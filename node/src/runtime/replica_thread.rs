@@ -25,9 +25,8 @@ use crate::journal::JournalThread;
 use crate::metrics::{Metrics, gauge, set_total};
 use crate::storage::RocksStorage;
 use crate::transport::{Class, ConnectionId, PeerMeshHandle};
-use conclave_consensus::agreement::engine::{
-    Engine, EngineStatus, Input, ReplicaRole, Suspicion, To,
-};
+use conclave_consensus::agreement::engine::{Engine, Input, To};
+use conclave_consensus::common::engine_status::{EngineStatus, ReplicaRole, Suspicion};
 use conclave_consensus::common::types::{ReplicaId, Sequence};
 use conclave_consensus::execution::ledger::LedgerHandle;
 use conclave_consensus::host::{

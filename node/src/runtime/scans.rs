@@ -6,7 +6,7 @@ use crate::transport::{ClientEndpointHandle, ConnectionId};
 use bytes::Bytes;
 use conclave_consensus::clients::frames::read_wire::{self, Answer};
 use conclave_consensus::common::outcome::Found;
-use conclave_consensus::execution::storage::StorageError;
+use conclave_consensus::common::table::StorageError;
 use conclave_consensus::host::{PagesServed, Scan};
 use std::sync::Arc;
 use std::time::Duration;

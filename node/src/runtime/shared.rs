@@ -16,12 +16,12 @@ use super::watchdog::Watchdog;
 use crate::metrics::{Metrics, Progress, Sent, set_total};
 use crate::process::ProcessUse;
 use crate::transport::{AbuseBudget, ClientCounters, MeshCounters, PeerCounters};
-use conclave_config::Protocol;
-use conclave_consensus::agreement::engine::EngineStatus;
 use conclave_consensus::agreement::evidence::Accusation;
 use conclave_consensus::clients::frames::client_wire::{
     ACCUSATIONS_MAX, LastSuspicion, NodeStatus, StatusDetails,
 };
+use conclave_consensus::common::engine_status::EngineStatus;
+use conclave_consensus::common::protocols::Protocol;
 use conclave_consensus::common::roster::Stage;
 use conclave_consensus::common::types::{ReplicaId, Sequence};
 use conclave_consensus::common::version::ClusterVersion;

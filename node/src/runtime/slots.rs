@@ -5,11 +5,11 @@
 
 use conclave_consensus::agreement::engine::{SlotStep, StepKind};
 use conclave_consensus::clients::frames::client_wire::SlotHistory;
+use conclave_consensus::common::kv::call::{Implied, OpResult, Reply, Response};
+use conclave_consensus::common::kv::{Answer, OperationResult};
 use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::types::{ReplicaId, Sequence};
 use conclave_consensus::common::wire;
-use conclave_consensus::execution::kv::call::{OpResult, Reply, Response};
-use conclave_consensus::execution::kv::{Answer, Implied, OperationResult};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -22,23 +22,21 @@ mod wiring;
 
 pub use error::NodeError;
 
-use crate::http;
-use crate::machine;
 use crate::metrics::Metrics;
 use crate::runtime::clocks::wall;
 use crate::runtime::{Ended, Failure};
 use crate::storage::{RocksStorage, SharedResources};
-use conclave_config::Addresses;
-use conclave_config::ConfigError;
-use conclave_config::Protocol;
+use crate::{http, machine};
 use conclave_config::home::node_config::NodeHome;
 use conclave_config::program::memory;
+use conclave_config::{Addresses, ConfigError};
 use conclave_consensus::agreement::engine::{Effect, Engine, JournalKey, Record};
 use conclave_consensus::common::membership::{Genesis, Member};
 use conclave_consensus::common::message::LedgerTip;
+use conclave_consensus::common::protocols::Protocol;
+use conclave_consensus::common::retention::Retention;
 use conclave_consensus::common::types::{ReplicaId, Timestamp};
 use conclave_consensus::common::version::ClusterVersion;
-use conclave_consensus::host::Retention;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::{PublicKey, SecretKey};
 use opening::Ports;

@@ -42,16 +42,17 @@ use crate::transport::{
     AbuseBudget, ClientEndpointHandle, ConnectionId, PeerCounters, PeerMeshHandle,
 };
 use conclave_config::date;
-use conclave_consensus::agreement::engine::{Effect, Engine, EngineStatus, Input};
+use conclave_consensus::agreement::engine::{Effect, Engine, Input};
 use conclave_consensus::agreement::evidence::Accusation;
 use conclave_consensus::clients::server::browse_server::BrowseServer;
 use conclave_consensus::clients::server::past_server::PastServer;
+use conclave_consensus::common::engine_status::EngineStatus;
 use conclave_consensus::common::epoch_chain::{EpochChain, MemberKeys};
 use conclave_consensus::common::epoch_ends::EpochEnds;
+use conclave_consensus::common::table::StorageError;
 use conclave_consensus::common::types::{ReplicaId, Timestamp};
 use conclave_consensus::execution::executor::Executor;
 use conclave_consensus::execution::own_snapshot::OwnSnapshot;
-use conclave_consensus::execution::storage::StorageError;
 use conclave_consensus::host::{
     BackgroundHost, BackgroundTask, EvidenceKeeper, IngressHost, LedgerHost, LedgerNews,
     LedgerTask, Notices, ReplicaEvent, ReplicaHost, TransferHost,

@@ -10,7 +10,8 @@
 use super::families::{Database, table_handle};
 use super::reclaiming::file_bytes;
 use crate::planted::mistake;
-use conclave_consensus::execution::storage::{Table, Write, WriteBatch};
+use conclave_consensus::common::table::Table;
+use conclave_consensus::execution::storage::{Write, WriteBatch};
 use fastbloom::AtomicBloomFilter;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -144,8 +145,9 @@ impl Drop for KeyFilter {
 mod tests {
     use crate::planted::{assert_catches, killed};
     use crate::storage::{Kind, RocksStorage, SharedResources};
+    use conclave_consensus::common::table::Table;
     use conclave_consensus::execution::storage::{
-        Durability, Storage as _, Table, TableReader as _, WriteBatch,
+        Durability, Storage as _, TableReader as _, WriteBatch,
     };
     use conclave_crypto::Digest;
     use std::ops::Range;

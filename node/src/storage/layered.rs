@@ -1,9 +1,9 @@
 //! Writes in memory over a storage that is only read. With them an offline command goes on where a start of the replica
 //! would, and leaves the files as they are. Their size is bounded by the journal from which they follow.
 
+use conclave_consensus::common::table::{StorageError, Table};
 use conclave_consensus::execution::storage::{
-    Durability, Entry, Snapshot, Storage, StorageError, Table, TableReader, Visitor, Write,
-    WriteBatch,
+    Durability, Entry, Snapshot, Storage, TableReader, Visitor, Write, WriteBatch,
 };
 use parking_lot::RwLock;
 use std::collections::BTreeMap;

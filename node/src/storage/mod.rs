@@ -67,10 +67,10 @@ pub(crate) use layered::Layered;
 pub use open::{OpenError, holder};
 pub use options::SharedResources;
 
+use conclave_consensus::common::table::{StorageError, Table};
 use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::execution::storage::{
-    Durability, Entry, Snapshot, Storage, StorageError, Table, TableReader, Visitor, Write,
-    WriteBatch,
+    Durability, Entry, Snapshot, Storage, TableReader, Visitor, Write, WriteBatch,
 };
 use conclave_crypto::cpu_time::Purpose;
 use conclave_crypto::{Digest, PublicKey};

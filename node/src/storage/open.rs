@@ -9,7 +9,7 @@ use super::{
     CONSENTED_FORMAT, FACT_CLUSTER, FACT_FORMAT, FACT_KIND, FACTS, FORMAT, Kind, NEWEST_FORMAT,
     RocksStorage, SharedResources,
 };
-use conclave_consensus::execution::storage::{StorageError, Table};
+use conclave_consensus::common::table::{StorageError, Table};
 use conclave_crypto::digest::Digest;
 use rocksdb::Options;
 use rustix::process::{Flock, FlockType, fcntl_getlk};

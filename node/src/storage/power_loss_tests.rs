@@ -3,7 +3,8 @@
 use super::families::Database;
 use super::options::{self, OpenMode};
 use super::{Kind, OpenError, RocksStorage, SharedResources};
-use conclave_consensus::execution::storage::{Table, TableReader as _, WriteBatch};
+use conclave_consensus::common::table::Table;
+use conclave_consensus::execution::storage::{TableReader as _, WriteBatch};
 use conclave_crypto::Digest;
 use rocksdb::ColumnFamilyDescriptor;
 use std::fs::{self, File};

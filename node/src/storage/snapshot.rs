@@ -2,7 +2,8 @@
 
 use super::families::{Database, existing_handle};
 use super::visit_entries;
-use conclave_consensus::execution::storage::{StorageError, Table, TableReader, Visitor};
+use conclave_consensus::common::table::{StorageError, Table};
+use conclave_consensus::execution::storage::{TableReader, Visitor};
 use std::sync::Arc;
 
 /// Keys that are looked up together. Each value pins a block of the cache until it is copied.

@@ -1,8 +1,9 @@
 //! An administrator who edits a block on the disk of a stopped replica.
 
 use conclave_config::home::node_config::NodeHome;
+use conclave_consensus::common::table::Table;
 use conclave_consensus::execution::storage::{
-    Durability, Storage as _, Table, TableReader as _, WriteBatch,
+    Durability, Storage as _, TableReader as _, WriteBatch,
 };
 use std::error::Error;
 

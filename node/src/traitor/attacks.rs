@@ -2,12 +2,13 @@
 //! a traitor is "the primary" in each of its turns.
 
 use super::{Honest, TraitorMessage, Verdict, invented};
-use conclave_consensus::agreement::byzantine::message::{Shared, Vote};
-use conclave_consensus::agreement::engine::EngineStatus;
-use conclave_consensus::agreement::statements::certificate::Statement;
+use conclave_consensus::agreement::byzantine::message::Shared;
+use conclave_consensus::agreement::statements::certificate::{Statement, Vote};
+use conclave_consensus::common::engine_status::EngineStatus;
+use conclave_consensus::common::kind;
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::message::{
-    Batch, Checkpoint, CheckpointVote, Request, RequestBody, SignedRequest, kind,
+    Batch, Checkpoint, CheckpointVote, Request, RequestBody, SignedRequest,
 };
 use conclave_consensus::common::types::{ReplicaId, RequestNumber, Sequence, SessionId, View};
 use conclave_crypto::digest::Digest;

@@ -3,9 +3,10 @@
 
 use super::AttackContext;
 use crate::server::{Recovered, Recovery};
-use conclave_consensus::agreement::byzantine::message::{Shared, Vote};
-use conclave_consensus::agreement::engine::{Engine, EngineStatus};
-use conclave_consensus::agreement::statements::certificate::Statement;
+use conclave_consensus::agreement::byzantine::message::Shared;
+use conclave_consensus::agreement::engine::Engine;
+use conclave_consensus::agreement::statements::certificate::{Statement, Vote};
+use conclave_consensus::common::engine_status::EngineStatus;
 use conclave_consensus::common::message::{Batch, SignedRequest};
 use conclave_crypto::digest::Digest;
 use std::sync::Arc;

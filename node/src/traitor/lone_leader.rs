@@ -6,15 +6,15 @@
 use crate::server::{EngineStart, LostJournal, Recovered, Recovery};
 use conclave_consensus::agreement::candidacy::{Candidacy, TransferRefusal};
 use conclave_consensus::agreement::engine::{
-    Committed, DecodeContext, Effect, Engine, EngineStatus, HeaderLookup, Input, Record, Reject,
-    SlotStep, ViewStep,
+    DecodeContext, Effect, Engine, HeaderLookup, Input, Record, Reject, SlotStep, ViewStep,
 };
 use conclave_consensus::agreement::links::Links;
 use conclave_consensus::agreement::lost_journals::{EchoOrder, EchoRefusal, EchoState};
-use conclave_consensus::agreement::raft::BASE_EPOCH;
 use conclave_consensus::agreement::raft::message::Message;
-use conclave_consensus::agreement::raft::{Raft, RaftConfig};
+use conclave_consensus::agreement::raft::{BASE_EPOCH, Raft, RaftConfig};
 use conclave_consensus::common::configuration::Configuration;
+use conclave_consensus::common::decision::Committed;
+use conclave_consensus::common::engine_status::EngineStatus;
 use conclave_consensus::common::in_flight::Payload;
 use conclave_consensus::common::membership::{Member, Membership};
 use conclave_consensus::common::message::EpochEnd;

@@ -6,7 +6,8 @@
 //! deceives nobody, and the other replicas go on without it.
 
 use super::Honest;
-use conclave_consensus::agreement::engine::{After, Committed, Effect, Input};
+use conclave_consensus::agreement::engine::{After, Effect, Input};
+use conclave_consensus::common::decision::Committed;
 use conclave_consensus::common::types::Sequence;
 use std::sync::Arc;
 

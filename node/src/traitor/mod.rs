@@ -26,13 +26,15 @@ use crate::server::{EngineStart, LostJournal, Recovered, Recovery};
 use conclave_consensus::agreement::byzantine::rejoin_marker;
 use conclave_consensus::agreement::candidacy::{Candidacy, TransferRefusal};
 use conclave_consensus::agreement::engine::{
-    After, Committed, DecodeContext, Effect, Engine, EngineStatus, HeaderLookup, Input, Record,
-    Reject, SlotStep, To, ViewStep,
+    After, DecodeContext, Effect, Engine, HeaderLookup, Input, Record, Reject, SlotStep, To,
+    ViewStep,
 };
 use conclave_consensus::agreement::links::Links;
 use conclave_consensus::agreement::lost_journals::{EchoOrder, EchoRefusal, EchoState};
 use conclave_consensus::agreement::pbft::Pbft;
 use conclave_consensus::agreement::pbft::message::Message;
+use conclave_consensus::common::decision::Committed;
+use conclave_consensus::common::engine_status::EngineStatus;
 use conclave_consensus::common::in_flight::Payload;
 use conclave_consensus::common::membership::{Member, Membership};
 use conclave_consensus::common::message::EpochEnd;

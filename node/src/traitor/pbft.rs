@@ -3,12 +3,13 @@
 use super::{AttackContext, Honest};
 use crate::server::{Recovered, Recovery};
 use conclave_consensus::agreement::byzantine::EngineConfig;
-use conclave_consensus::agreement::byzantine::message::Vote;
-use conclave_consensus::agreement::engine::EngineStatus;
 use conclave_consensus::agreement::pbft::Pbft;
-use conclave_consensus::agreement::pbft::message::{Message, PrePrepare, Sealed, ViewChange};
-use conclave_consensus::agreement::statements::certificate::Statement;
-use conclave_consensus::common::message::{Batch, SignedRequest, kind};
+use conclave_consensus::agreement::pbft::message::{Message, PrePrepare};
+use conclave_consensus::agreement::statements::certificate::{Statement, Vote};
+use conclave_consensus::agreement::statements::view_change::{Sealed, ViewChange};
+use conclave_consensus::common::engine_status::EngineStatus;
+use conclave_consensus::common::kind;
+use conclave_consensus::common::message::{Batch, SignedRequest};
 use conclave_consensus::common::types::{Sequence, View};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;

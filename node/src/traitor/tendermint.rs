@@ -3,13 +3,12 @@
 use super::{AttackContext, Honest};
 use crate::server::{Recovered, Recovery};
 use conclave_consensus::agreement::byzantine::EngineConfig;
-use conclave_consensus::agreement::byzantine::message::Vote;
-use conclave_consensus::agreement::engine::EngineStatus;
-use conclave_consensus::agreement::statements::certificate::Statement;
+use conclave_consensus::agreement::statements::certificate::{Statement, Vote};
 use conclave_consensus::agreement::tendermint::Tendermint;
 use conclave_consensus::agreement::tendermint::message::{
     Message, PRECOMMIT, PREVOTE, Precommit, Proposal,
 };
+use conclave_consensus::common::engine_status::EngineStatus;
 use conclave_consensus::common::message::{Batch, SignedRequest};
 use conclave_consensus::common::types::{Sequence, View};
 use conclave_crypto::digest::Digest;

@@ -13,7 +13,8 @@ use crate::random::Random;
 use conclave_consensus::agreement::pbft::message::{Message, PrePrepare};
 use conclave_consensus::clients::frames::client_wire::{ClientFrame, NodeFrame};
 use conclave_consensus::common::bundle::Salts;
-use conclave_consensus::common::message::{Batch, Request, SignedRequest, kind};
+use conclave_consensus::common::kind;
+use conclave_consensus::common::message::{Batch, Request, SignedRequest};
 use conclave_consensus::common::types::{Epoch, ReplicaId};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
@@ -157,7 +158,7 @@ impl Adversary for ForgingReplica {
 mod tests {
     use super::*;
     use crate::keys;
-    use conclave_consensus::agreement::engine::Verifier;
+    use conclave_consensus::agreement::verifier::Verifier;
     use conclave_consensus::common::message::RequestBody;
     use conclave_consensus::common::types::{RequestNumber, SessionId};
     use conclave_crypto::simulation::take_verifications;

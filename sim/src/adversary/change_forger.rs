@@ -7,7 +7,8 @@
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
 use conclave_consensus::agreement::pbft::message::{Message, PrePrepare};
-use conclave_consensus::common::message::{Batch, Change, Configure, kind};
+use conclave_consensus::common::kind;
+use conclave_consensus::common::message::{Batch, Change, Configure};
 use conclave_consensus::common::types::ReplicaId;
 use std::sync::Arc;
 

@@ -9,8 +9,10 @@
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
 use crate::node::ExecutionCost;
-use conclave_consensus::agreement::pbft::message::{Message, NewView, PrePrepare};
-use conclave_consensus::common::message::{Batch, Change, Rejoin, kind};
+use conclave_consensus::agreement::pbft::message::{Message, PrePrepare};
+use conclave_consensus::agreement::statements::view_change::NewView;
+use conclave_consensus::common::kind;
+use conclave_consensus::common::message::{Batch, Change, Rejoin};
 use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, View};
 use conclave_crypto::digest::{Digest, digest};
 use conclave_crypto::signature::Signed;

@@ -7,7 +7,8 @@
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
 use conclave_consensus::agreement::pbft::message::{Message, PrePrepare};
-use conclave_consensus::common::message::{Batch, kind};
+use conclave_consensus::common::kind;
+use conclave_consensus::common::message::Batch;
 use conclave_consensus::common::types::ReplicaId;
 use std::sync::Arc;
 

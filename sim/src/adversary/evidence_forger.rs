@@ -7,13 +7,13 @@
 //! accuses a replica because of a third one's message only if the signatures in it prove the fault.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::agreement::pbft::certificate::{
-    CommitCertificate, PreparedCertificate, Statement,
-};
-use conclave_consensus::agreement::pbft::message::{
-    Decided, Message, OwnVotes, PrePrepare, Sealed, ViewChange, Vote,
-};
-use conclave_consensus::common::message::{Batch, kind};
+use conclave_consensus::agreement::byzantine::message::Decided;
+use conclave_consensus::agreement::pbft::message::{Message, OwnVotes, PrePrepare};
+use conclave_consensus::agreement::statements::certificate::{CommitCertificate, Statement, Vote};
+use conclave_consensus::agreement::statements::prepared::PreparedCertificate;
+use conclave_consensus::agreement::statements::view_change::{Sealed, ViewChange};
+use conclave_consensus::common::kind;
+use conclave_consensus::common::message::Batch;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;

@@ -2,15 +2,17 @@
 
 use super::TraitorContext;
 use crate::random::Random;
-use conclave_consensus::agreement::pbft::certificate::{PreparedCertificate, Statement};
-use conclave_consensus::agreement::pbft::message::{Message, NewView, Sealed, ViewChange, Vote};
+use conclave_consensus::agreement::pbft::message::Message;
+use conclave_consensus::agreement::statements::certificate::{Statement, Vote};
+use conclave_consensus::agreement::statements::prepared::PreparedCertificate;
+use conclave_consensus::agreement::statements::view_change::{NewView, Sealed, ViewChange};
+use conclave_consensus::common::kv::Transaction;
 use conclave_consensus::common::message::{
     CheckpointCertificate, Request, RequestBody, SignedRequest,
 };
 use conclave_consensus::common::types::{
     Epoch, ReplicaId, RequestNumber, Sequence, SessionId, View,
 };
-use conclave_consensus::execution::kv::Transaction;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::signature::{Signature, Signed};

@@ -11,8 +11,8 @@ use conclave_consensus::common::membership::Member;
 use conclave_consensus::common::message::{
     Attestation, BlockHeader, Checkpoint, CheckpointCertificate, CheckpointVote,
 };
+use conclave_consensus::common::transfer_target::TransferTarget;
 use conclave_consensus::common::types::Timestamp;
-use conclave_consensus::execution::staging::TransferTarget;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::{Signature, Signed};
 

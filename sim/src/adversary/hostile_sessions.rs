@@ -159,7 +159,7 @@ impl Hostile for Bursting {
                 session: SessionId(1),
                 number: RequestNumber(self.number),
                 acknowledged: RequestNumber(self.number.saturating_sub(64)),
-                operations: conclave_consensus::execution::kv::Transaction::put("burst", b"x")
+                operations: conclave_consensus::common::kv::Transaction::put("burst", b"x")
                     .encode(),
             };
             let request = context.request(context.key.public(), body);

@@ -9,9 +9,9 @@ use super::hostile::{ClientContext, Hostile};
 use super::{Attack, Make};
 use conclave_consensus::clients::frames::client_wire::{ClientFrame, NodeFrame};
 use conclave_consensus::common::message::RequestBody;
+use conclave_consensus::common::state_trie;
+use conclave_consensus::common::table::Table;
 use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::execution::state_trie;
-use conclave_consensus::execution::storage::Table;
 
 /// Candidates per tick.
 const TRIES: u64 = 256;

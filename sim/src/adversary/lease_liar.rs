@@ -8,16 +8,15 @@
 
 use super::{Adversary, Attack, Make, TraitorContext};
 use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::common::message::{Request, RequestBody, SignedRequest};
-use conclave_consensus::common::outcome::Outcome;
-use conclave_consensus::common::types::{ReplicaId, RequestNumber, SessionId};
-use conclave_consensus::common::{tagged, wire};
-use conclave_consensus::execution::executor::Executed;
-use conclave_consensus::execution::kv::call::{
+use conclave_consensus::common::kv::call::{
     Call, LeaseCall, LeaseId, LeaseResponse, Reply, Response,
 };
-use conclave_consensus::execution::leases::Vote;
-use conclave_consensus::execution::sessions::RequestPosition;
+use conclave_consensus::common::kv::lease_vote::Vote;
+use conclave_consensus::common::message::{Request, RequestBody, SignedRequest};
+use conclave_consensus::common::outcome::Outcome;
+use conclave_consensus::common::types::{ReplicaId, RequestNumber, RequestPosition, SessionId};
+use conclave_consensus::common::{tagged, wire};
+use conclave_consensus::execution::executor::Executed;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

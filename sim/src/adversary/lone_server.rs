@@ -11,8 +11,8 @@
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
 use conclave_consensus::agreement::pbft::message::Message;
+use conclave_consensus::common::transfer_target::TransferTarget;
 use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::execution::staging::TransferTarget;
 use conclave_consensus::state_sync::TransferMessage;
 
 /// It waits at most this long before it sends a part.

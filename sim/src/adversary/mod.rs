@@ -88,7 +88,7 @@ pub use hostile::{ClientContext, Hostile, HostileClient};
 pub use traitor::{Adversary, Knowledge, Traitor, TraitorContext, Verdict};
 
 use super::random::Random;
-use conclave_config::Protocol;
+use conclave_consensus::common::protocols::Protocol;
 
 /// How an attacker is made.
 #[derive(Clone, Copy)]

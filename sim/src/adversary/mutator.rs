@@ -7,8 +7,10 @@
 
 use super::forge::beside;
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::agreement::pbft::message::{Message, PrePrepare, Sealed, Vote};
-use conclave_consensus::common::message::kind;
+use conclave_consensus::agreement::pbft::message::{Message, PrePrepare};
+use conclave_consensus::agreement::statements::certificate::Vote;
+use conclave_consensus::agreement::statements::view_change::Sealed;
+use conclave_consensus::common::kind;
 use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, View};
 use conclave_crypto::digest::Digest;
 use std::sync::Arc;

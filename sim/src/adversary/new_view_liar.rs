@@ -7,9 +7,11 @@
 //! its V, and two for one view, are evidence.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::agreement::pbft::message::{Message, NewView, Sealed};
+use conclave_consensus::agreement::pbft::message::Message;
 use conclave_consensus::agreement::statements::certificate::Statement;
-use conclave_consensus::common::message::{Batch, kind};
+use conclave_consensus::agreement::statements::view_change::{NewView, Sealed};
+use conclave_consensus::common::kind;
+use conclave_consensus::common::message::Batch;
 use conclave_consensus::common::types::{ReplicaId, Sequence};
 use conclave_crypto::digest::{Digest, digest};
 use std::sync::Arc;
@@ -118,7 +120,7 @@ impl Adversary for NewViewLiar {
         message: &Message,
     ) -> Verdict<Message> {
         let Message::NewView(sealed) = message else { return Verdict::Pass };
-        let own = conclave_consensus::agreement::pbft::certificate::primary(
+        let own = conclave_consensus::agreement::statements::prepared::primary(
             &context.knows.membership,
             sealed.value().view,
         );

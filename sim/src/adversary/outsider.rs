@@ -6,9 +6,10 @@
 
 use super::{Adversary, Attack, Make, TraitorContext, forge};
 use crate::keys;
-use conclave_consensus::agreement::pbft::certificate::Statement;
 use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::common::message::{CheckpointVote, kind};
+use conclave_consensus::agreement::statements::certificate::Statement;
+use conclave_consensus::common::kind;
+use conclave_consensus::common::message::CheckpointVote;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::signature::Signed;
 

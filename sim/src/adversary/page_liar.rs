@@ -8,9 +8,9 @@
 use super::{Adversary, Attack, Make};
 use conclave_consensus::clients::frames::page_wire::{Page, PageReply, PageResult, Tip};
 use conclave_consensus::clients::frames::read_batch::ReadResult;
+use conclave_consensus::common::kv::call::Revision;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::common::wire;
-use conclave_consensus::execution::kv::call::Revision;
 
 pub(super) fn attacks() -> Vec<Attack> {
     vec![

@@ -6,14 +6,14 @@
 //! Stopped by: every signature covers cluster, epoch, type and slot, and the connection shows which replica speaks; a
 //! replica votes once on a slot; a request's number executes once, and closed sessions stay closed.
 
-use super::forge;
-use super::{Adversary, Attack, Make, TraitorContext, Verdict};
+use super::{Adversary, Attack, Make, TraitorContext, Verdict, forge};
 use crate::keys;
 use conclave_consensus::agreement::pbft::message::Message;
 use conclave_consensus::clients::frames::client_wire::ClientFrame;
-use conclave_consensus::common::message::{Request, RequestBody, SignedRequest, kind};
+use conclave_consensus::common::kind;
+use conclave_consensus::common::kv::Transaction;
+use conclave_consensus::common::message::{Request, RequestBody, SignedRequest};
 use conclave_consensus::common::types::{ReplicaId, RequestNumber, Sequence};
-use conclave_consensus::execution::kv::Transaction;
 use conclave_crypto::digest::digest;
 use std::sync::Arc;
 

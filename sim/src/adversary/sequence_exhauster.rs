@@ -8,7 +8,7 @@
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
 use conclave_consensus::agreement::pbft::message::{Message, PrePrepare};
-use conclave_consensus::common::message::kind;
+use conclave_consensus::common::kind;
 use conclave_consensus::common::types::{ReplicaId, Sequence};
 use conclave_crypto::digest::Digest;
 

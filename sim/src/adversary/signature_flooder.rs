@@ -8,10 +8,9 @@
 
 use super::forge::{garbage, request_of};
 use super::{Adversary, Attack, Make, TraitorContext};
-use conclave_consensus::agreement::pbft::certificate::Statement;
-use conclave_consensus::agreement::pbft::message::{
-    Message, NewView, PrePrepare, Sealed, ViewChange, Vote,
-};
+use conclave_consensus::agreement::pbft::message::{Message, PrePrepare};
+use conclave_consensus::agreement::statements::certificate::{Statement, Vote};
+use conclave_consensus::agreement::statements::view_change::{NewView, Sealed, ViewChange};
 use conclave_consensus::common::message::{Batch, Checkpoint, CheckpointVote, Rejoin};
 use conclave_consensus::common::types::{Sequence, Timestamp};
 use conclave_crypto::digest::Digest;

@@ -1,18 +1,16 @@
 //! The interface of a traitor, and the honest half with which it works.
 
 use super::{Make, forge, named};
-use crate::engine::translation;
-use crate::engine::{AnyMessage, Simulated};
+use crate::engine::{AnyMessage, Simulated, translation};
 use crate::fabric::{Event, Fabric, ToClient};
 use crate::node::Node;
 use crate::random::Random;
-use conclave_config::Protocol;
 use conclave_consensus::agreement::engine::Engine;
 use conclave_consensus::agreement::pbft::Pbft;
-use conclave_consensus::agreement::pbft::certificate::primary;
-use conclave_consensus::agreement::pbft::message::{Message, Vote};
+use conclave_consensus::agreement::pbft::message::Message;
 use conclave_consensus::agreement::raft::{self, Raft};
-use conclave_consensus::agreement::statements::certificate::Statement;
+use conclave_consensus::agreement::statements::certificate::{Statement, Vote};
+use conclave_consensus::agreement::statements::prepared::primary;
 use conclave_consensus::agreement::tendermint::message::{PREVOTE, Polka};
 use conclave_consensus::agreement::tendermint::{self, Tendermint};
 use conclave_consensus::clients::frames::client_wire::{ClientFrame, NodeFrame};
@@ -22,6 +20,7 @@ use conclave_consensus::clients::frames::read_batch::{ReadBatch, Results};
 use conclave_consensus::common::in_flight::Transmission;
 use conclave_consensus::common::membership::{Genesis, Membership};
 use conclave_consensus::common::outcome::State;
+use conclave_consensus::common::protocols::Protocol;
 use conclave_consensus::common::roster::Roster;
 use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, Timestamp, View};
 use conclave_consensus::common::wire;

@@ -7,8 +7,8 @@
 //! in the block above it; a peer that does not answer is not asked any more.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
+use conclave_consensus::common::transfer_target::TransferTarget;
 use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::execution::staging::TransferTarget;
 use conclave_consensus::state_sync::TransferMessage;
 
 #[derive(Clone, Copy)]

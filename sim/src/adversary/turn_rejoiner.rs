@@ -6,13 +6,13 @@
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
 use crate::keys;
-use conclave_consensus::agreement::pbft::certificate::primary;
 use conclave_consensus::agreement::pbft::message::{Message, PrePrepare};
 use conclave_consensus::agreement::statements::certificate::Statement;
+use conclave_consensus::agreement::statements::prepared::primary;
 use conclave_consensus::agreement::tendermint::{self, proposer};
-use conclave_consensus::common::message::{Batch, Change, Rejoin, SignedRequest, kind};
+use conclave_consensus::common::message::{Batch, Change, Rejoin, SignedRequest};
 use conclave_consensus::common::types::{ReplicaId, Sequence, View};
-use conclave_consensus::common::wire;
+use conclave_consensus::common::{kind, wire};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
 use std::sync::Arc;

@@ -8,11 +8,11 @@
 //! are evidence.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::agreement::pbft::certificate::PreparedCertificate;
-use conclave_consensus::agreement::pbft::message::{Message, Sealed, ViewChange};
-use conclave_consensus::common::message::{
-    Checkpoint, CheckpointCertificate, CheckpointVote, kind,
-};
+use conclave_consensus::agreement::pbft::message::Message;
+use conclave_consensus::agreement::statements::prepared::PreparedCertificate;
+use conclave_consensus::agreement::statements::view_change::{Sealed, ViewChange};
+use conclave_consensus::common::kind;
+use conclave_consensus::common::message::{Checkpoint, CheckpointCertificate, CheckpointVote};
 use conclave_consensus::common::types::{ReplicaId, Sequence, View};
 use conclave_crypto::digest::{Digest, digest};
 use std::sync::Arc;
@@ -62,8 +62,10 @@ fn forged(
 ) -> PreparedCertificate {
     let epoch = context.knows.epoch;
     let vote = |kind| context.vote(kind, epoch, view, sequence, digest);
-    let primary =
-        conclave_consensus::agreement::pbft::certificate::primary(&context.knows.membership, view);
+    let primary = conclave_consensus::agreement::statements::prepared::primary(
+        &context.knows.membership,
+        view,
+    );
     let count = context.knows.membership.sizes().quorum() - 1;
     let prepare = vote(kind::PREPARE).signature;
     let voters = context.knows.membership.ids().filter(|id| *id != primary).take(count);

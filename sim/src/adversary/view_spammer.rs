@@ -7,10 +7,11 @@
 //! VIEW-CHANGE of one replica counts as its suspicion only, and f+1 of them move nobody beyond the lowest
 //! (OSDI'99 §4.5.2).
 
-use super::forge;
-use super::{Adversary, Attack, Make, TraitorContext};
-use conclave_consensus::agreement::pbft::message::{Message, PrePrepare, Report};
-use conclave_consensus::common::message::{Batch, kind};
+use super::{Adversary, Attack, Make, TraitorContext, forge};
+use conclave_consensus::agreement::byzantine::message::Report;
+use conclave_consensus::agreement::pbft::message::{Message, PrePrepare};
+use conclave_consensus::common::kind;
+use conclave_consensus::common::message::Batch;
 use conclave_consensus::common::types::{Sequence, View};
 use conclave_crypto::digest::Digest;
 use std::sync::Arc;

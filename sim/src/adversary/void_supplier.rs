@@ -7,9 +7,11 @@
 //! while the end is not yet executed here, in the step that begins the next epoch, and after it.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::agreement::pbft::certificate::{CommitCertificate, Statement};
-use conclave_consensus::agreement::pbft::message::{Decided, Message, PrePrepare, Vote};
-use conclave_consensus::common::message::{Batch, Change, Rejoin, kind};
+use conclave_consensus::agreement::byzantine::message::Decided;
+use conclave_consensus::agreement::pbft::message::{Message, PrePrepare};
+use conclave_consensus::agreement::statements::certificate::{CommitCertificate, Statement, Vote};
+use conclave_consensus::common::kind;
+use conclave_consensus::common::message::{Batch, Change, Rejoin};
 use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, View};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signature;

@@ -6,8 +6,9 @@
 //! without it; a replica that sees both votes keeps them as evidence.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::agreement::pbft::message::{Message, Vote};
-use conclave_consensus::common::message::kind;
+use conclave_consensus::agreement::pbft::message::Message;
+use conclave_consensus::agreement::statements::certificate::Vote;
+use conclave_consensus::common::kind;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::digest::{Digest, digest};
 

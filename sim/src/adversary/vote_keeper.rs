@@ -8,11 +8,12 @@
 //! everything that others can have seen, whenever the power fails.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::agreement::pbft::certificate::primary;
-use conclave_consensus::agreement::pbft::message::{
-    Message, NewView, OwnVotes, Sealed, ViewChange, Vote,
-};
-use conclave_consensus::common::message::{CheckpointVote, kind};
+use conclave_consensus::agreement::pbft::message::{Message, OwnVotes};
+use conclave_consensus::agreement::statements::certificate::Vote;
+use conclave_consensus::agreement::statements::prepared::primary;
+use conclave_consensus::agreement::statements::view_change::{NewView, Sealed, ViewChange};
+use conclave_consensus::common::kind;
+use conclave_consensus::common::message::CheckpointVote;
 use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, View};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;

@@ -4,7 +4,7 @@
 use super::module::Modules;
 use super::{PREFIX, Workload};
 use crate::random::Random;
-use conclave_consensus::execution::applications::{Kind, Request};
+use conclave_consensus::common::applications::{Kind, Request};
 use conclave_consensus::execution::governance::{Deploy, Motion, extended};
 use conclave_crypto::digest::Digest;
 use std::collections::VecDeque;

@@ -1,9 +1,9 @@
 //! The requests with which clients use an application, or try to get around it.
 
 use super::{ApplicationRun, EVENTS, PREFIX};
-use conclave_consensus::execution::applications::{Kind, Request};
-use conclave_consensus::execution::kv::Transaction;
-use conclave_consensus::execution::kv::call::{
+use conclave_consensus::common::applications::{Kind, Request};
+use conclave_consensus::common::kv::Transaction;
+use conclave_consensus::common::kv::call::{
     Call, Delete, KeyRange, LeaseCall, LeaseId, Put, PutLease,
 };
 

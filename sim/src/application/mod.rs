@@ -26,7 +26,7 @@ use crate::plan::{Options, Plan};
 use crate::random::Random;
 use conclave_application::host::Code;
 use conclave_application::{Application, Applications, Json, applications};
-pub use conclave_config::Protocol;
+pub use conclave_consensus::common::protocols::Protocol;
 use conclave_consensus::common::version::ClusterVersion;
 use std::collections::BTreeMap;
 use std::fmt;

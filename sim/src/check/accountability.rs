@@ -5,8 +5,8 @@
 //! A replica whose disk was replaced by an old copy may have contradicted itself, and may be named.
 
 use super::{Check, Fact, Roles};
-use conclave_consensus::agreement::engine::{Evidence, Reject};
-use conclave_consensus::agreement::evidence::EvidenceFile;
+use conclave_consensus::agreement::engine::Reject;
+use conclave_consensus::agreement::evidence::{Evidence, EvidenceFile};
 use std::collections::BTreeSet;
 
 /// The replicas that were named, and those that have to be.

@@ -2,9 +2,10 @@
 //! check which remembers nothing. A correct primary's batch of bundled requests is no evidence against it.
 
 use super::{Check, Fact, Roles};
-use conclave_consensus::agreement::engine::Evidence;
+use conclave_consensus::agreement::evidence::Evidence;
 use conclave_consensus::agreement::pbft::message::{Message, PrePrepare};
-use conclave_consensus::common::message::{Batch, kind};
+use conclave_consensus::common::kind;
+use conclave_consensus::common::message::Batch;
 use conclave_consensus::common::types::{Epoch, ReplicaId};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::KeyCache;

@@ -92,7 +92,7 @@ impl Check for Caps {
 mod tests {
     use super::super::testing::{roles, status};
     use super::*;
-    use conclave_consensus::agreement::engine::EngineStatus;
+    use conclave_consensus::common::engine_status::EngineStatus;
     use conclave_consensus::common::types::Sequence;
 
     #[test]

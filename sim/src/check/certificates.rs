@@ -7,15 +7,15 @@
 
 use super::{Check, Fact, Roles};
 use crate::engine::AnyMessage;
-use conclave_config::Protocol;
-use conclave_consensus::agreement::engine::Committed;
-use conclave_consensus::agreement::pbft::certificate::{
-    CommitCertificate, PreparedCertificate, Statement,
-};
-use conclave_consensus::agreement::pbft::message::{Message, NewView};
-use conclave_consensus::common::message::{CheckpointCertificate, CheckpointVote, kind};
+use conclave_consensus::agreement::pbft::message::Message;
+use conclave_consensus::agreement::statements::certificate::{CommitCertificate, Statement};
+use conclave_consensus::agreement::statements::prepared::PreparedCertificate;
+use conclave_consensus::agreement::statements::view_change::NewView;
+use conclave_consensus::common::decision::Committed;
+use conclave_consensus::common::message::{CheckpointCertificate, CheckpointVote};
+use conclave_consensus::common::protocols::Protocol;
 use conclave_consensus::common::types::{Epoch, ReplicaId};
-use conclave_consensus::common::wire;
+use conclave_consensus::common::{kind, wire};
 use conclave_crypto::digest::{Digest, digest};
 use conclave_crypto::signature::{Signature, Signed};
 use std::collections::BTreeSet;
@@ -154,7 +154,7 @@ mod tests {
     use super::super::testing::roles;
     use super::*;
     use crate::keys;
-    use conclave_consensus::agreement::pbft::message::Sealed;
+    use conclave_consensus::agreement::statements::view_change::Sealed;
     use conclave_consensus::common::message::{Batch, Checkpoint};
     use conclave_consensus::common::types::{Epoch, Sequence, View};
     use std::sync::Arc;

@@ -52,7 +52,7 @@ impl Check for CheckpointAgreement {
 mod tests {
     use super::super::testing::roles;
     use super::*;
-    use conclave_consensus::agreement::engine::Checkpointed;
+    use conclave_consensus::common::decision::Checkpointed;
 
     #[test]
     fn two_state_roots_at_one_height_are_refused() {

@@ -6,9 +6,10 @@
 use super::{Check, Fact, Roles};
 use crate::engine::AnyMessage;
 use crate::structure::{Form, Structure, decode, type_of};
-use conclave_consensus::agreement::pbft::certificate::PreparedCertificate;
-use conclave_consensus::agreement::pbft::message::{Message, Sealed, ViewChange};
+use conclave_consensus::agreement::pbft::message::Message;
 use conclave_consensus::agreement::statements::certificate::CommitCertificate;
+use conclave_consensus::agreement::statements::prepared::PreparedCertificate;
+use conclave_consensus::agreement::statements::view_change::{Sealed, ViewChange};
 use conclave_consensus::agreement::tendermint::message::{self as tendermint, Polka, Precommit};
 use conclave_consensus::common::message::CheckpointCertificate;
 use conclave_consensus::common::types::{Epoch, Sequence};

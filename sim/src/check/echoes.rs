@@ -8,12 +8,13 @@ use super::{Check, Fact, Roles};
 use crate::engine::AnyMessage;
 use crate::engine::signatures::SignedSlot;
 use conclave_consensus::agreement::byzantine::message::Shared;
-use conclave_consensus::agreement::pbft::certificate::primary;
-use conclave_consensus::agreement::pbft::message::{Message, ViewChange};
+use conclave_consensus::agreement::pbft::message::Message;
 use conclave_consensus::agreement::statements::certificate::Statement;
+use conclave_consensus::agreement::statements::prepared::primary;
+use conclave_consensus::agreement::statements::view_change::ViewChange;
 use conclave_consensus::agreement::tendermint::message::Message as TendermintMessage;
+use conclave_consensus::common::kind;
 use conclave_consensus::common::membership::Membership;
-use conclave_consensus::common::message::kind;
 use conclave_consensus::common::types::{ReplicaId, Sequence, View};
 use std::collections::{BTreeMap, BTreeSet};
 

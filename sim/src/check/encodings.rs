@@ -5,10 +5,10 @@
 
 use super::switches::is_complete;
 use super::{Check, Fact, Roles};
-use conclave_consensus::common::message::{Change, kind};
+use conclave_consensus::common::message::Change;
 use conclave_consensus::common::types::Epoch;
 use conclave_consensus::common::version::ClusterVersion;
-use conclave_consensus::common::wire;
+use conclave_consensus::common::{kind, wire};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signature;
 use std::collections::{BTreeMap, BTreeSet};

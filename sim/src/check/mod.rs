@@ -62,34 +62,35 @@ use super::keys;
 use crate::engine::signatures::SignedSlot;
 use crate::history::Found;
 use crate::node::disk::JournalDisk;
-use conclave_config::Protocol;
-use conclave_consensus::agreement::engine::{
-    Checkpointed, Committed, EngineStatus, Evidence, JournalKey, Reject,
-};
-use conclave_consensus::agreement::pbft::certificate::PreparedCertificate;
+use conclave_consensus::agreement::engine::{JournalKey, Reject};
+use conclave_consensus::agreement::evidence::Evidence;
 use conclave_consensus::agreement::pbft::message::Message as PbftMessage;
 use conclave_consensus::agreement::replica::JournalWrite;
 use conclave_consensus::agreement::statements::certificate::Statement;
+use conclave_consensus::agreement::statements::prepared::PreparedCertificate;
 use conclave_consensus::agreement::tendermint::message::Message as TendermintMessage;
 use conclave_consensus::clients::client::client_session::{Completion, Misbehaviour};
 use conclave_consensus::clients::frames::epoch_wire::Settings;
 use conclave_consensus::clients::frames::page_wire::{PageBatch, PageReply};
 use conclave_consensus::clients::frames::read_wire::Consistency;
+use conclave_consensus::common::applications::Inquiry;
+use conclave_consensus::common::decision::{Checkpointed, Committed};
 use conclave_consensus::common::dispute::Dispute;
+use conclave_consensus::common::engine_status::EngineStatus;
 use conclave_consensus::common::epoch_chain::{EpochChain, EpochLink};
+use conclave_consensus::common::kv::call::LeaseId;
 use conclave_consensus::common::membership::{Genesis, Membership};
 use conclave_consensus::common::message::{
     Batch, BlockHeader, CheckpointCertificate, SignedRequest,
 };
 use conclave_consensus::common::outcome;
+use conclave_consensus::common::protocols::Protocol;
+use conclave_consensus::common::table::StorageError;
+use conclave_consensus::common::transfer_target::TransferTarget;
 use conclave_consensus::common::types::{ClientId, Epoch, ReplicaId, Sequence, Term, Timestamp};
 use conclave_consensus::common::version::ClusterVersion;
-use conclave_consensus::execution::applications::Inquiry;
 use conclave_consensus::execution::executor::Executed;
-use conclave_consensus::execution::kv::call::LeaseId;
 use conclave_consensus::execution::registry::Registry;
-use conclave_consensus::execution::staging::TransferTarget;
-use conclave_consensus::execution::storage::StorageError;
 use conclave_consensus::host::{NewFault, Offence};
 use conclave_crypto::PublicKey;
 use conclave_crypto::digest::Digest;

@@ -6,14 +6,15 @@ use super::{Check, Fact, Roles};
 use conclave_consensus::clients::client::client_session::Completion;
 use conclave_consensus::clients::receipt::{AnyReceipt, Disclosure, Receipt};
 use conclave_consensus::common::epoch_chain::EpochLink;
+use conclave_consensus::common::key_changes::{KeyChange, changes};
+use conclave_consensus::common::kv::{
+    self, Answer, Compare, OperationResult, Relation, Target, Transaction,
+};
 use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::governance::extended::{Operation, Reply};
 use conclave_consensus::execution::governance::seals::Generation;
-use conclave_consensus::execution::kv::{
-    self, Answer, Compare, KeyChange, OperationResult, Relation, Target, Transaction,
-};
 use conclave_crypto::envelope::{Envelope, Opening, Secret, is_marked};
 use conclave_crypto::reached;
 use std::collections::BTreeSet;
@@ -76,7 +77,7 @@ impl Check for Seals {
             {
                 self.add(&signed.value)?;
             }
-            for (key, change) in kv::changes(request, &result.outcome) {
+            for (key, change) in changes(request, &result.outcome) {
                 self.change(key, &change)?;
             }
         }

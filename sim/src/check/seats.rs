@@ -3,7 +3,7 @@
 //! replicas that are able to vote.
 
 use super::{Check, Fact, Roles};
-use conclave_consensus::agreement::engine::ReplicaRole;
+use conclave_consensus::common::engine_status::ReplicaRole;
 use conclave_consensus::common::types::{Epoch, Sequence};
 use std::collections::{BTreeMap, BTreeSet};
 

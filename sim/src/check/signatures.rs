@@ -10,7 +10,7 @@
 
 use super::{Check, Fact, Roles};
 use crate::engine::signatures::SignedSlot;
-use conclave_consensus::common::message::kind;
+use conclave_consensus::common::kind;
 use conclave_consensus::common::types::Epoch;
 use conclave_crypto::digest::Digest;
 use std::collections::BTreeMap;

@@ -6,10 +6,9 @@
 use super::revisions::steps;
 use super::{Check, Fact, Roles};
 use crate::history::Found;
-use conclave_consensus::common::message::{Batch, BlockHeader};
+use conclave_consensus::common::kv::Operation;
+use conclave_consensus::common::message::{Batch, BlockHeader, BlockResult};
 use conclave_consensus::common::types::{Sequence, Timestamp};
-use conclave_consensus::execution::kv::Operation;
-use conclave_consensus::execution::ledger::BlockResult;
 use conclave_crypto::reached;
 use std::collections::BTreeMap;
 

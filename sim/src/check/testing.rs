@@ -2,19 +2,20 @@
 
 use super::{Fact, Roles};
 use crate::keys;
-use conclave_consensus::agreement::engine::{EngineStatus, Evidence};
-use conclave_consensus::clients::client::client_session::{Completion, Proof, ProvenBlock, Ticket};
+use conclave_consensus::agreement::evidence::Evidence;
+use conclave_consensus::clients::client::client_session::{Completion, Ticket};
+use conclave_consensus::clients::receipt::{Proof, ProvenBlock};
+use conclave_consensus::common::engine_status::EngineStatus;
 use conclave_consensus::common::membership::Limits;
 use conclave_consensus::common::message::{
-    Attestation, Batch, BlockHeader, Request, RequestBody, SignedRequest, kind, result_leaf,
+    Attestation, Batch, BlockHeader, BlockResult, Request, RequestBody, SignedRequest, result_leaf,
 };
 use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::types::{
     Epoch, ReplicaId, RequestNumber, Sequence, SessionId, Timestamp,
 };
-use conclave_consensus::common::wire;
+use conclave_consensus::common::{kind, wire};
 use conclave_consensus::execution::executor::Executed;
-use conclave_consensus::execution::ledger::BlockResult;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::merkle::MerkleTree;
 use conclave_crypto::signature::{Signed, signing_bytes};

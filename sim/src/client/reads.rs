@@ -16,8 +16,8 @@ use conclave_consensus::clients::client::quorum_reader::{self, Agreed};
 use conclave_consensus::clients::frames::read_batch::ReadBatch;
 use conclave_consensus::clients::frames::read_wire::{self, Consistency};
 use conclave_consensus::common::epoch_chain::MemberKeys;
+use conclave_consensus::common::kv::Transaction;
 use conclave_consensus::common::outcome::{Outcome, State};
-use conclave_consensus::execution::kv::Transaction;
 use std::sync::Arc;
 
 /// One client's reads.

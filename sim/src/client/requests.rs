@@ -10,8 +10,8 @@ use crate::history::{Action, Found, History, Operation};
 use crate::random::Random;
 use conclave_consensus::clients::client::client_core::{CallTime, Failure, Order, Proven};
 use conclave_consensus::clients::client::client_session::ClientSession;
+use conclave_consensus::common::kv::Transaction;
 use conclave_consensus::common::outcome::Refusal;
-use conclave_consensus::execution::kv::Transaction;
 
 /// Where requests can share a signature, so many of a thousand are followed by another at once.
 const GATHERS_PERMILLE: u64 = 700;

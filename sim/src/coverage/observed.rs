@@ -8,7 +8,8 @@ use conclave_consensus::agreement::pbft::message::Message;
 use conclave_consensus::agreement::raft;
 use conclave_consensus::agreement::raft::family::message::Succession;
 use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::common::message::{Change, kind};
+use conclave_consensus::common::kind;
+use conclave_consensus::common::message::Change;
 use conclave_consensus::common::outcome::Outcome;
 use conclave_crypto::reached;
 

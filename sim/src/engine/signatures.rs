@@ -1,9 +1,10 @@
 //! The statement that the sender of a message signed in it, in one form for all kinds of messages.
 
-use conclave_consensus::agreement::pbft::certificate::primary;
-use conclave_consensus::agreement::pbft::message::{Message, Vote};
+use conclave_consensus::agreement::pbft::message::Message;
+use conclave_consensus::agreement::statements::certificate::Vote;
+use conclave_consensus::agreement::statements::prepared::primary;
+use conclave_consensus::common::kind;
 use conclave_consensus::common::membership::Membership;
-use conclave_consensus::common::message::kind;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::digest::Digest;
 

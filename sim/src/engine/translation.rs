@@ -5,11 +5,11 @@
 //! written once, for PBFT's messages, and serve Tendermint through this module. Polkas and view changes have no
 //! counterpart.
 
-use conclave_config::Protocol;
 use conclave_consensus::agreement::pbft::message::{self as pbft, PrePrepare};
 use conclave_consensus::agreement::tendermint::message::{
     Message, OwnVotes, PRECOMMIT, PREVOTE, PROPOSAL, Precommit, Proposal,
 };
+use conclave_consensus::common::protocols::Protocol;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::common::wire;
 use std::sync::Arc;

@@ -11,11 +11,10 @@ use crate::node::{Fate, Speed};
 use crate::plan::{Attackers, Fault, Options, Plan};
 use crate::world::backups::Backups;
 use crate::world::{Outcome, World};
-use conclave_config::Protocol;
 use conclave_consensus::agreement::pbft::Pbft;
 use conclave_consensus::agreement::raft::family::Family;
-use conclave_consensus::agreement::raft::family::Relative;
 use conclave_consensus::agreement::tendermint::Tendermint;
+use conclave_consensus::common::protocols::{Protocol, Relative};
 use conclave_crypto::simulation;
 
 /// The events during which the power fails.

@@ -2,7 +2,7 @@
 
 use super::{Mistake, SEED, Shape, mistake};
 use crate::world::collusion::{CLIENTS, EVIDENCE, LEDGER};
-use conclave_config::Protocol;
+use conclave_consensus::common::protocols::Protocol;
 
 const fn against(colluders: u16) -> [Shape; 2] {
     let shape = Shape { colluders: Some(colluders), ..SEED };

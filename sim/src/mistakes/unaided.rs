@@ -5,11 +5,10 @@ use super::members::QUIET;
 use super::{Mistake, SEED, Shape, Who, mistake};
 use crate::check::{claims, following, proofs, store};
 use crate::client::witnesses;
-use crate::plan::StoryChoice;
-use crate::plan::Switch;
 use crate::plan::short::Length;
+use crate::plan::{StoryChoice, Switch};
 use crate::world::browsing;
-use conclave_config::Protocol;
+use conclave_consensus::common::protocols::Protocol;
 
 const PBFT: Shape = Shape {
     changes: Switch::Random,

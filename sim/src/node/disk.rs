@@ -6,17 +6,19 @@
 //! ledger recorded, as it does for the real node.
 
 use conclave_application::host;
-use conclave_config::Protocol;
 use conclave_consensus::agreement::engine::{JournalKey, Record};
 use conclave_consensus::agreement::replica::JournalWrite;
 use conclave_consensus::agreement::tendermint::record::{POSITION, Position};
+use conclave_consensus::common::protocols::Protocol;
+use conclave_consensus::common::table::{StorageError, Table};
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::memory_storage::MemoryStorage;
 use conclave_consensus::execution::state_trie;
 use conclave_consensus::execution::storage::{
-    Durability, Entry, Snapshot, Storage, StorageError, Table, TableReader, Visitor, WriteBatch,
+    Durability, Entry, Snapshot, Storage, TableReader, Visitor, WriteBatch,
 };
+use conclave_consensus::host::journals;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -42,7 +44,7 @@ impl JournalDisk {
     /// The journal that `conclave-node init` makes.
     #[must_use]
     pub fn initial(protocol: Protocol) -> Self {
-        Self::of(&protocol.initial_records())
+        Self::of(&journals::initial_records(protocol))
     }
 
     /// A new journal with these records.

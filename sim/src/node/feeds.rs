@@ -9,9 +9,9 @@ use crate::fabric::Fabric;
 use conclave_consensus::clients::frames::feed_wire::Report;
 use conclave_consensus::clients::frames::page_wire::{PageBatch, PageReply};
 use conclave_consensus::common::outcome::Found;
+use conclave_consensus::common::table::StorageError;
 use conclave_consensus::common::types::ClientId;
 use conclave_consensus::execution::ledger::LedgerHandle;
-use conclave_consensus::execution::storage::StorageError;
 use conclave_consensus::host::{
     FeedHost, FeedLinks, PagesServed, Paging, RecentChanges, feed_request,
 };

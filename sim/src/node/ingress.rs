@@ -12,9 +12,9 @@ use conclave_consensus::clients::frames::epoch_wire::{EPOCH_ENDS_MAX, ends_frame
 use conclave_consensus::clients::frames::seal_wire::SealAnnouncement;
 use conclave_consensus::clients::frames::{browse_wire, feed_wire};
 use conclave_consensus::common::message::SignedRequest;
+use conclave_consensus::common::table::StorageError;
 use conclave_consensus::common::types::{ClientId, Sequence};
 use conclave_consensus::common::wire;
-use conclave_consensus::execution::storage::StorageError;
 use conclave_consensus::host::{self, IngressOutput, Offence, ReplicaEvent};
 use conclave_crypto::{PublicKey, simulation};
 use std::sync::Arc;

@@ -13,16 +13,16 @@ use conclave_consensus::clients::frames::read_batch::{ReadBatch, Results};
 use conclave_consensus::clients::frames::read_wire::{self, Answer, Consistency};
 use conclave_consensus::clients::server::reads::Read;
 use conclave_consensus::common::epoch_chain::EpochChain;
-use conclave_consensus::common::message::{BlockReplies, Change, SignedRequest};
+use conclave_consensus::common::message::{BlockReplies, Change, SignedRequest, results_tree};
 use conclave_consensus::common::outcome::{Found, State};
+use conclave_consensus::common::table::StorageError;
+use conclave_consensus::common::transfer_target::TransferTarget;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::executor::{Executed, Executor};
 use conclave_consensus::execution::kv::KeyValueStore;
-use conclave_consensus::execution::ledger::{StoredBlock, results_tree};
+use conclave_consensus::execution::ledger::StoredBlock;
 use conclave_consensus::execution::registry::Registry;
-use conclave_consensus::execution::staging::TransferTarget;
-use conclave_consensus::execution::storage::StorageError;
 use conclave_consensus::host::{
     BackgroundTask, EvidenceKeeper, Examined, LedgerNews, LedgerOutput, LedgerTask, Offence,
     ReadOutput, ReadPermission, Recorded, ReplicaEvent,

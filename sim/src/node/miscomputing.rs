@@ -4,12 +4,14 @@ use super::Node;
 use super::disk::LedgerDisk;
 use crate::engine::Simulated;
 use crate::fabric::Fabric;
+use conclave_consensus::common::state_trie;
+use conclave_consensus::common::table::Table;
+use conclave_consensus::common::transfer_target::TransferTarget;
 use conclave_consensus::execution::executor::{RebuildError, Replay};
 use conclave_consensus::execution::kv::KeyValueStore;
 use conclave_consensus::execution::ledger::StateAt;
-use conclave_consensus::execution::staging::TransferTarget;
-use conclave_consensus::execution::state_trie::{self, DirtyLeaf};
-use conclave_consensus::execution::storage::{Durability, Storage as _, Table};
+use conclave_consensus::execution::state_trie::{DirtyLeaf, update};
+use conclave_consensus::execution::storage::{Durability, Storage as _};
 use std::sync::Arc;
 
 /// A key that no client uses.
@@ -29,7 +31,7 @@ impl<E: Simulated> Node<E> {
             state_trie::path(Table::Store, STRAY_KEY),
             DirtyLeaf::new(Table::Store, STRAY_KEY, Some(b"")),
         );
-        let trie = self.ledger.snapshot().and_then(|now| state_trie::update(&*now, [leaf]));
+        let trie = self.ledger.snapshot().and_then(|now| update(&*now, [leaf]));
         self.miscomputes =
             trie.and_then(|(_, nodes)| self.ledger.write(nodes, Durability::Synced)).is_ok();
         self.flipped |= self.miscomputes;

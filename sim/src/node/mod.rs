@@ -29,9 +29,7 @@ use crate::node::home::{Home, Standing};
 use crate::node::links::PeerLinks;
 use crate::node::order::{Counted, Shared};
 use crate::node::transfer::transfer_of;
-use conclave_consensus::agreement::engine::{
-    DecodeContext, Effect, EngineStatus, Input, JournalKey, Record,
-};
+use conclave_consensus::agreement::engine::{DecodeContext, Effect, Input, JournalKey, Record};
 use conclave_consensus::agreement::evidence::Accusation;
 use conclave_consensus::agreement::pbft::Pbft;
 use conclave_consensus::agreement::raft::Position;
@@ -39,14 +37,17 @@ use conclave_consensus::agreement::raft::family::Family;
 use conclave_consensus::agreement::replica::JournalWrite;
 use conclave_consensus::agreement::statements::certificate::Statement;
 use conclave_consensus::clients::server::reads::Reads;
+use conclave_consensus::common::engine_status::EngineStatus;
 use conclave_consensus::common::message::SignedRequest;
+use conclave_consensus::common::retention::Retention;
 use conclave_consensus::common::types::{ClientId, ReplicaId, Sequence};
 use conclave_consensus::common::version::ClusterVersion;
-use conclave_consensus::execution::executor::{Executor, LedgerHandle};
+use conclave_consensus::execution::executor::Executor;
 use conclave_consensus::execution::kv::KeyValueStore;
+use conclave_consensus::execution::ledger::LedgerHandle;
 use conclave_consensus::host::{
     BackgroundHost, BackgroundTask, Debts, EvidenceKeeper, IngressHost, LedgerHost, LedgerNews,
-    LedgerTask, Notices, ReplicaEvent, ReplicaHost, Retention, TransferHost,
+    LedgerTask, Notices, ReplicaEvent, ReplicaHost, TransferHost,
 };
 use conclave_crypto::digest::Digest;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -6,12 +6,13 @@
 
 use conclave_consensus::agreement::candidacy::{Candidacy, TransferRefusal};
 use conclave_consensus::agreement::engine::{
-    After, Committed, DecodeContext, Effect, Engine, EngineStatus, HeaderLookup, Input, Record,
-    Reject, SlotStep, ViewStep,
+    After, DecodeContext, Effect, Engine, HeaderLookup, Input, Record, Reject, SlotStep, ViewStep,
 };
 use conclave_consensus::agreement::links::Links;
 use conclave_consensus::agreement::lost_journals::{EchoOrder, EchoRefusal, EchoState};
 use conclave_consensus::agreement::replica::JournalWrite;
+use conclave_consensus::common::decision::Committed;
+use conclave_consensus::common::engine_status::EngineStatus;
 use conclave_consensus::common::in_flight::Payload;
 use conclave_consensus::common::membership::{Member, Membership};
 use conclave_consensus::common::message::EpochEnd;

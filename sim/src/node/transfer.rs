@@ -7,9 +7,9 @@ use crate::coverage::kinds;
 use crate::engine::Simulated;
 use crate::fabric::Fabric;
 use crate::keys;
+use conclave_consensus::common::table::StorageError;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::execution::ledger::LedgerHandle;
-use conclave_consensus::execution::storage::StorageError;
 use conclave_consensus::host::{
     LedgerTask, Offence, TransferHost, TransferNote, TransferOutput, TransferTask,
 };

@@ -5,9 +5,9 @@ use super::{Operators, Scene};
 use crate::application::{Item, Proposal};
 use crate::engine::Simulated;
 use crate::keys;
+use conclave_consensus::common::applications::Build;
 use conclave_consensus::common::join::Join;
 use conclave_consensus::common::membership::Role;
-use conclave_consensus::execution::applications::Build;
 use conclave_consensus::execution::governance::{Deploy, Motion, Operation, extended};
 use conclave_crypto::keys::SecretKey;
 

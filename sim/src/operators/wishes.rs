@@ -3,18 +3,17 @@
 use super::errand::{Errand, Step};
 use super::{Abuse, Operators, Scene, sealer};
 use crate::adversary::Traitor;
-use crate::application;
 use crate::engine::Simulated;
 use crate::fabric::Event;
-use crate::keys;
+use crate::{application, keys};
 use conclave_consensus::common::join::{Join, Seat};
+use conclave_consensus::common::kv::Transaction;
+use conclave_consensus::common::kv::call::{Call, LeaseCall, LeaseId};
 use conclave_consensus::common::membership::Role;
 use conclave_consensus::common::types::{ClientId, ReplicaId};
 use conclave_consensus::execution::governance::{
     FirstKeys, Motion, Operation, RecoveryPart, Seating, extended,
 };
-use conclave_consensus::execution::kv::Transaction;
-use conclave_consensus::execution::kv::call::{Call, LeaseCall, LeaseId};
 use conclave_crypto::Digest;
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::signature::Signed;

@@ -45,11 +45,10 @@ use super::fabric::Conditions;
 use super::node::Speed;
 use super::random::Random;
 use super::story::{self, StoryEntry};
-use conclave_config::Protocol;
-use conclave_consensus::agreement::raft::family::Relative;
 use conclave_consensus::common::membership::Limits;
+use conclave_consensus::common::protocols::{Protocol, Relative};
 use conclave_consensus::common::quorum::Faults;
-use conclave_consensus::host::Retention;
+use conclave_consensus::common::retention::Retention;
 
 /// Everything that a seed decides before the run.
 pub struct Plan {

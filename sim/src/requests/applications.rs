@@ -6,7 +6,7 @@
 use super::draw::{Draw, Drawn};
 use crate::application::PREFIX;
 use conclave_application::Input;
-use conclave_consensus::execution::applications::{Build, Inquiry, Kind, Request};
+use conclave_consensus::common::applications::{Build, Inquiry, Kind, Request};
 use conclave_consensus::execution::governance::{
     Deploy, Motion, Operation, SETUP_BYTES_MAX, extended,
 };

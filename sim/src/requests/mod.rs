@@ -33,8 +33,8 @@ use crate::application::Workload;
 use crate::keys;
 use crate::random::Random;
 use crate::world::Outcome;
-use conclave_config::Protocol;
 use conclave_consensus::common::membership::{Genesis, Limits};
+use conclave_consensus::common::protocols::Protocol;
 use conclave_consensus::execution::governance::DAY_MS;
 use std::io::Write;
 

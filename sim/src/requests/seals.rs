@@ -10,6 +10,7 @@ use conclave_consensus::execution::governance::extended::Operation;
 use conclave_consensus::execution::governance::seals::{
     GENERATIONS_MAX, Generation, RECIPIENTS_MAX, Recipient,
 };
+use conclave_consensus::execution::registry::stored_generation;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::encryption_key::wrap_bytes;
 use conclave_crypto::signature::{Signable, Signed};
@@ -93,7 +94,7 @@ impl Draw<'_> {
 
     fn newest_generation(&mut self, prefix: &str) -> Option<Generation> {
         let seal = self.usually(self.ledger.registry().seals().get(prefix))?;
-        let found = Generation::load(&*self.ledger.storage, prefix, seal.generation);
+        let found = stored_generation(&*self.ledger.storage, prefix, seal.generation);
         found.expect("memory can be read").map(|it| it.value)
     }
 

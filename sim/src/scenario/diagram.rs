@@ -6,13 +6,13 @@
 use crate::check::raft::Log;
 use crate::engine::translation;
 use crate::fabric::{End, Passing};
-use conclave_config::Protocol;
-use conclave_consensus::agreement::pbft::message::{Message, Vote};
+use conclave_consensus::agreement::pbft::message::Message;
 use conclave_consensus::agreement::raft::family::message::Succession;
-use conclave_consensus::agreement::statements::certificate::Statement;
+use conclave_consensus::agreement::statements::certificate::{Statement, Vote};
 use conclave_consensus::agreement::{raft, tendermint};
 use conclave_consensus::clients::frames::client_wire::{ClientFrame, NodeFrame};
 use conclave_consensus::common::message::{Batch, RequestBody};
+use conclave_consensus::common::protocols::Protocol;
 use conclave_consensus::common::types::{Sequence, Term};
 use conclave_consensus::common::wire;
 use conclave_crypto::digest::Digest;

@@ -50,7 +50,7 @@ fn roles(nodes: &[Node]) -> Option<Roles> {
     let first = nodes.first()?.status()?;
     let (epoch, view, primary) = (first.epoch, first.view, first.primary?.0);
     let ready = |node: &Node| {
-        let here = |it: &conclave_consensus::agreement::engine::EngineStatus| {
+        let here = |it: &conclave_consensus::common::engine_status::EngineStatus| {
             it.normal && (it.epoch, it.view) == (epoch, view)
         };
         !node.is_faulty()

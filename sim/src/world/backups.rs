@@ -6,11 +6,11 @@ use crate::fabric::Fabric;
 use crate::node::Node;
 use crate::node::disk::LedgerDisk;
 use crate::random::Random;
-use conclave_config::home::restoring;
+use conclave_consensus::common::transfer_target::TransferTarget;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::execution::ledger::{LedgerHandle, StateAt};
 use conclave_consensus::execution::snapshot_file::{self, SnapshotWriter};
-use conclave_consensus::execution::staging::TransferTarget;
+use conclave_consensus::host::restoring;
 use conclave_crypto::digest::Digest;
 use std::sync::Arc;
 

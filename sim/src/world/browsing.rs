@@ -21,9 +21,8 @@ use conclave_consensus::clients::server::browse_server::BrowseServer;
 use conclave_consensus::common::epoch_chain::{EpochChain, EpochLink};
 use conclave_consensus::common::membership::{Genesis, Member};
 use conclave_consensus::common::message::BlockHeader;
-use conclave_consensus::common::types::{ClientId, Epoch, Sequence, Timestamp};
-use conclave_consensus::execution::sessions::RequestPosition;
-use conclave_consensus::execution::state_proof::ProvenState;
+use conclave_consensus::common::state_proof::ProvenState;
+use conclave_consensus::common::types::{ClientId, Epoch, RequestPosition, Sequence, Timestamp};
 use conclave_crypto::reached;
 use conclave_crypto::signature::Signature;
 

@@ -16,10 +16,10 @@ use conclave_consensus::clients::receipt::{
     AnyReceipt, CertifiedReceipt, Facts, Receipt, ValueProof,
 };
 use conclave_consensus::common::epoch_chain::EpochChain;
+use conclave_consensus::common::state_proof::{ProvenState, RowName, StateProof};
+use conclave_consensus::common::table::Table;
 use conclave_consensus::common::tagged;
 use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::state_proof::{ProvenState, RowName, StateProof};
-use conclave_consensus::execution::storage::Table;
 use conclave_crypto::reached;
 
 /// The states that are kept, to be offered again when they are old.

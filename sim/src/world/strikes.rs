@@ -6,7 +6,7 @@ use crate::engine::Simulated;
 use crate::fabric::Event;
 use crate::node::{Node, Speed};
 use crate::plan::{Fault, rare};
-use conclave_consensus::agreement::engine::EngineStatus;
+use conclave_consensus::common::engine_status::EngineStatus;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::execution::executor::RebuildError;
 

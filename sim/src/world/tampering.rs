@@ -12,10 +12,10 @@ use conclave_consensus::clients::receipt::{AnyReceipt, CertifiedReceipt, Receipt
 use conclave_consensus::common::epoch_chain::{EpochChain, EpochLink};
 use conclave_consensus::common::membership::Member;
 use conclave_consensus::common::message::{BlockHeader, Checkpoint};
+use conclave_consensus::common::state_proof::{RowName, RowProof, StateProof};
+use conclave_consensus::common::transfer_target::TransferTarget;
 use conclave_consensus::common::types::{ReplicaId, Sequence};
 use conclave_consensus::common::wire;
-use conclave_consensus::execution::staging::TransferTarget;
-use conclave_consensus::execution::state_proof::{RowName, RowProof, StateProof};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::reached;
 use conclave_crypto::signature::Signature;

@@ -4,7 +4,7 @@
 
 use clap::{Parser, Subcommand};
 use conclave_client::text::parse_duration;
-use conclave_config::{Algorithm, Protocol};
+use conclave_consensus::common::protocols::{Algorithm, Protocol};
 use conclave_tests::siege::{self, Flood, Order, Report, Station};
 use conclave_tests::traitor::Attack;
 use conclave_tests::{history, linearizable, print_line};
@@ -31,7 +31,7 @@ struct Arguments {
 #[derive(clap::Args)]
 struct Setting {
     /// pbft or tendermint with four replicas, or raft with three; raft only for kill, blackouts, pause, network, members and consortium
-    #[arg(long, value_name = "NAME", default_value_t, global = true)]
+    #[arg(long, value_name = "NAME", default_value_t, global = true, value_parser = conclave_config::protocol::parse)]
     protocol: Algorithm,
     /// How long to attack
     #[arg(long = "for", value_name = "TIME", default_value = "1m", value_parser = parse_duration, global = true)]

@@ -1,10 +1,10 @@
 //! Calls and their results, whose decoders are written by hand.
 
 use super::Verdict;
-use conclave_consensus::execution::kv::Implied;
-use conclave_consensus::execution::kv::call::{
-    Call, CallError, Compare, Delete, Entry, KeyRange, LeaseCall, LeaseId, Op, OpResult, Put,
-    PutResult, Range, RangeResult, Relation, Reply, Response, Revision, Target, Txn, TxnResult,
+use conclave_consensus::common::kv::Relation;
+use conclave_consensus::common::kv::call::{
+    Call, CallError, Compare, Delete, Entry, Implied, KeyRange, LeaseCall, LeaseId, Op, OpResult,
+    Put, PutResult, Range, RangeResult, Reply, Response, Revision, Target, Txn, TxnResult,
 };
 
 pub(super) fn calls() -> Vec<Vec<u8>> {

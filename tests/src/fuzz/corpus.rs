@@ -1,33 +1,31 @@
 //! A cluster's keys, and valid messages of every kind signed with them.
 
 use super::proofs::state_proof;
+use conclave_consensus::agreement::byzantine::message::{Decided, Report};
 use conclave_consensus::agreement::evidence::{Evidence, EvidenceFile};
-use conclave_consensus::agreement::pbft::certificate::{
-    CommitCertificate, PreparedCertificate, Statement,
-};
-use conclave_consensus::agreement::pbft::message::{
-    Decided, Message, NewView, OwnVotes, PrePrepare, Report, Sealed, ViewChange, Vote,
-};
-use conclave_consensus::clients::client::client_session::{Proof, ProvenBlock};
+use conclave_consensus::agreement::pbft::message::{Message, OwnVotes, PrePrepare};
+use conclave_consensus::agreement::statements::certificate::{CommitCertificate, Statement, Vote};
+use conclave_consensus::agreement::statements::prepared::PreparedCertificate;
+use conclave_consensus::agreement::statements::view_change::{NewView, Sealed, ViewChange};
 use conclave_consensus::clients::frames::browse_wire::{Entry, PageEnd, Query, Reply};
 use conclave_consensus::clients::frames::client_wire::{ClientFrame, NodeFrame};
-use conclave_consensus::clients::receipt::Receipt;
+use conclave_consensus::clients::receipt::{Proof, ProvenBlock, Receipt};
 use conclave_consensus::common::bundle::Salts;
+use conclave_consensus::common::kv::{Answer, OperationResult, Transaction};
 use conclave_consensus::common::membership::{
     ClientEntry, Genesis, Limits, Member, Membership, Role,
 };
 use conclave_consensus::common::message::{
-    Attestation, Batch, BlockHeader, BlockReplies, Change, Checkpoint, CheckpointCertificate,
-    CheckpointVote, Rejoin, Request, RequestBody, ResultEntry, SignedRequest, kind, result_leaf,
+    Attestation, Batch, BlockHeader, BlockReplies, BlockResult, Change, Checkpoint,
+    CheckpointCertificate, CheckpointVote, Rejoin, Request, RequestBody, ResultEntry,
+    SignedRequest, result_leaf,
 };
 use conclave_consensus::common::outcome::{Outcome, Refusal};
 use conclave_consensus::common::types::{
-    Epoch, ReplicaId, RequestNumber, Sequence, SessionId, Timestamp, View,
+    Epoch, ReplicaId, RequestNumber, RequestPosition, Sequence, SessionId, Timestamp, View,
 };
-use conclave_consensus::common::wire;
-use conclave_consensus::execution::kv::{Answer, OperationResult, Transaction};
-use conclave_consensus::execution::ledger::{BlockResult, StoredBlock};
-use conclave_consensus::execution::sessions::RequestPosition;
+use conclave_consensus::common::{kind, wire};
+use conclave_consensus::execution::ledger::StoredBlock;
 use conclave_crypto::digest::{Digest, digest};
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::merkle::MerkleTree;

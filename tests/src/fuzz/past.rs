@@ -2,9 +2,10 @@
 
 use super::corpus::{Maker, NOW};
 use conclave_consensus::clients::frames::past_wire::{Query, Reply};
+use conclave_consensus::common::kv::call::KeyRange;
+use conclave_consensus::common::past::{Cursor, Page, Place, Selection};
 use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::kv::call::KeyRange;
-use conclave_consensus::execution::past::{Cursor, Page, Place, Selection, changes_in};
+use conclave_consensus::execution::past::changes_in;
 
 pub(super) fn queries() -> Vec<Query> {
     let (keys, at) = (KeyRange::prefix("key"), Sequence(7));

@@ -5,8 +5,8 @@ use super::{Target, Verdict};
 use conclave_consensus::clients::receipt::AnyReceipt;
 use conclave_consensus::common::epoch_chain::EpochChain;
 use conclave_consensus::common::membership::Genesis;
+use conclave_consensus::common::state_proof::{RowName, RowProof, StateProof};
 use conclave_consensus::common::wire;
-use conclave_consensus::execution::state_proof::{RowName, RowProof, StateProof};
 use std::path::Path;
 
 const ATTESTED: &str = include_str!("../../vectors/valid/attested.json");

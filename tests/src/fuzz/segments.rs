@@ -5,16 +5,16 @@ use super::corpus::{NOW, key};
 use super::snapshots::unsigned_genesis;
 use super::targets::Target;
 use conclave_archive::Segment;
-use conclave_consensus::agreement::engine::Committed;
+use conclave_consensus::common::decision::Committed;
 use conclave_consensus::common::epoch_chain::EpochChain;
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::message::{Batch, Request, RequestBody, SignedRequest};
+use conclave_consensus::common::state_proof::RowName;
 use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence};
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::executor::Executor;
 use conclave_consensus::execution::kv::KeyValueStore;
 use conclave_consensus::execution::memory_storage::MemoryStorage;
-use conclave_consensus::execution::state_proof::{RowName, RowProof};
 use conclave_crypto::digest::digest;
 use std::sync::Arc;
 
@@ -75,9 +75,9 @@ fn seed(genesis: &Genesis) -> Vec<u8> {
     }
     let (target, state) = executor.state_to_save().ok().flatten().expect("any state can be saved");
     record(2, wire::encode(&target));
-    let row = RowProof::read(&state, &RowName::LowestAnchor).expect("memory does not fail");
+    let row = state.prove_row(&RowName::LowestAnchor).expect("memory does not fail");
     record(3, wire::encode(&(RowName::LowestAnchor, row)));
-    record(4, wire::encode(&RowProof::read_event_prefixes(&state).expect("memory does not fail")));
+    record(4, wire::encode(&state.prove_event_prefixes().expect("memory does not fail")));
     content
 }
 

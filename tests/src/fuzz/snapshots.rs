@@ -2,7 +2,7 @@
 
 use super::Verdict;
 use super::corpus::{NOW, genesis, key};
-use conclave_consensus::agreement::engine::Committed;
+use conclave_consensus::common::decision::Committed;
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::message::Batch;
 use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence};

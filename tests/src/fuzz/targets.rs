@@ -1,19 +1,20 @@
 //! The fuzzing targets, one for each decoder of bytes that others wrote.
 
-use super::applications;
 use super::corpus::{Maker, NOW, genesis, key};
-use super::{Verdict, segments, snapshots};
-use conclave_config::Protocol;
+use super::{Verdict, applications, segments, snapshots};
 use conclave_config::genesis::text::render;
 use conclave_config::home::client_config::ClientConfig;
 use conclave_config::home::node_config::NodeConfig;
+use conclave_consensus::agreement::byzantine::EngineConfig;
 use conclave_consensus::agreement::engine::{
-    DecodeContext, Effect, Engine, Input, JournalKey, Record, Verifier,
+    DecodeContext, Effect, Engine, Input, JournalKey, Record,
 };
 use conclave_consensus::agreement::evidence::EvidenceFile;
-use conclave_consensus::agreement::pbft::certificate::verify_commit_certificate;
-use conclave_consensus::agreement::pbft::message::{Message, Sealed};
-use conclave_consensus::agreement::pbft::{Pbft, PbftConfig, Progress};
+use conclave_consensus::agreement::pbft::message::Message;
+use conclave_consensus::agreement::pbft::{Pbft, Progress};
+use conclave_consensus::agreement::statements::certificate::verify_commit_certificate;
+use conclave_consensus::agreement::statements::view_change::Sealed;
+use conclave_consensus::agreement::verifier::Verifier;
 use conclave_consensus::clients::frames::client_wire::{ClientFrame, NodeFrame};
 use conclave_consensus::clients::frames::feed_wire::{self, Demand, FeedId, Filter, Report};
 use conclave_consensus::clients::frames::page_wire::{
@@ -22,15 +23,16 @@ use conclave_consensus::clients::frames::page_wire::{
 use conclave_consensus::clients::frames::read_batch::{ReadBatch, ReadResult, Results};
 use conclave_consensus::clients::receipt::Receipt;
 use conclave_consensus::common::epoch_ends::EpochEnds;
+use conclave_consensus::common::kv::lease_vote::Vote;
+use conclave_consensus::common::kv::{Transaction, call};
 use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::common::message::{Batch, LedgerTip, SignedRequest, kind};
+use conclave_consensus::common::message::{Batch, LedgerTip, SignedRequest};
 use conclave_consensus::common::outcome::Outcome;
-use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence};
-use conclave_consensus::common::wire;
-use conclave_consensus::execution::kv::{Transaction, call};
-use conclave_consensus::execution::leases::Vote;
+use conclave_consensus::common::protocols::Protocol;
+use conclave_consensus::common::types::{Epoch, ReplicaId, RequestPosition, Sequence};
+use conclave_consensus::common::{kind, wire};
 use conclave_consensus::execution::ledger::StoredBlock;
-use conclave_consensus::execution::sessions::RequestPosition;
+use conclave_consensus::host::journals;
 use conclave_consensus::state_sync::{TransferMessage, TransferRequest};
 use conclave_crypto::framing::{FrameAssembler, Hello, frame_header};
 use conclave_crypto::signature::Signed;
@@ -174,8 +176,7 @@ fn snapshot() -> Target {
 }
 
 fn replica() -> (Pbft, Vec<Effect<Message>>) {
-    let records: Vec<(JournalKey, Vec<u8>)> = Protocol::Pbft
-        .initial_records()
+    let records: Vec<(JournalKey, Vec<u8>)> = journals::initial_records(Protocol::Pbft)
         .into_iter()
         .map(|Record { key, bytes, .. }| (key, bytes))
         .collect();
@@ -189,7 +190,7 @@ fn recovered(records: Vec<(JournalKey, Vec<u8>)>) -> Option<(Pbft, Vec<Effect<Me
 }
 
 /// The configuration of replica 1, and its empty ledger.
-pub(super) fn first_start() -> (PbftConfig, LedgerTip) {
+pub(super) fn first_start() -> (EngineConfig, LedgerTip) {
     thread_local! {
         static GENESIS: Arc<Genesis> = Arc::new(genesis());
     }
@@ -205,7 +206,7 @@ pub(super) fn first_start() -> (PbftConfig, LedgerTip) {
         pending_epoch: None,
         epoch_ends: EpochEnds::default(),
     };
-    (PbftConfig { id: ReplicaId(1), key: Arc::new(key(1)), genesis, seed: 7 }, tip)
+    (EngineConfig { id: ReplicaId(1), key: Arc::new(key(1)), genesis, seed: 7 }, tip)
 }
 
 /// Returns the replica that a message is said to come from: its signer where it names one, otherwise any but replica 1,
@@ -418,7 +419,7 @@ fn page() -> Page {
 }
 
 fn lease_votes() -> Target {
-    let lease = conclave_consensus::execution::kv::call::LeaseId(7);
+    let lease = conclave_consensus::common::kv::call::LeaseId(7);
     let leases = vec![(lease, RequestPosition { height: Sequence(9), index: 2 }); 3];
     let vote = Vote { voters: genesis().membership.digest(), leases };
     Target::new("lease-vote", vec![vote.encode()], |input| {
@@ -490,8 +491,7 @@ fn commit_certificates(maker: &Maker) -> Target {
 fn journal_records(maker: &Maker) -> Target {
     let message = |index: usize| Pbft::encode(&maker.messages()[index]);
     // The first byte of an input chooses the record's key in the journal, and the rest is the record.
-    let mut corpus: Vec<Vec<u8>> = Protocol::Pbft
-        .initial_records()
+    let mut corpus: Vec<Vec<u8>> = journals::initial_records(Protocol::Pbft)
         .into_iter()
         .map(|record| [vec![0], record.bytes].concat())
         .collect();
@@ -500,8 +500,7 @@ fn journal_records(maker: &Maker) -> Target {
     corpus.push([vec![2], message(8)[4..].to_vec()].concat());
     corpus.push([vec![7], maker.batches()[1].bytes().to_vec()].concat());
     corpus.push([vec![9], wire::encode(&maker.committed(1, digest))].concat());
-    let initial: Vec<(JournalKey, Vec<u8>)> = Protocol::Pbft
-        .initial_records()
+    let initial: Vec<(JournalKey, Vec<u8>)> = journals::initial_records(Protocol::Pbft)
         .into_iter()
         .map(|Record { key, bytes, .. }| (key, bytes))
         .collect();

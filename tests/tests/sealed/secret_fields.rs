@@ -2,7 +2,7 @@
 
 use conclave_client::{ApplicationError, Client, ClientHome};
 use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::execution::applications::Kind;
+use conclave_consensus::common::applications::Kind;
 use conclave_tests::{Cluster, Running, Setup, http, wait};
 use serde_json::{Value, json};
 use std::fs;

@@ -6,9 +6,9 @@ use conclave_consensus::clients::lock::{Fence, VerifiedToken, claimed_in};
 use conclave_consensus::clients::receipt::{
     AnyReceipt, Demand, DemandError, Facts, RECEIPT_BYTES_MAX, ReceiptError, SignerCount,
 };
+use conclave_consensus::common::kv::call::Revision;
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::types::Timestamp;
-use conclave_consensus::execution::kv::call::Revision;
 use conclave_verdict::{Place, Verdict, Verified, demand, fault_of_age, require_proofs, text_of};
 use data_encoding::HEXLOWER;
 use serde::Deserialize;

@@ -5,10 +5,11 @@ use crate::{
     Access, Archive, ArchiveError, Archiver, Bookmark, Known, Memory, Schedule, Store, Verified,
 };
 use conclave_config::archive::Location;
-use conclave_consensus::agreement::engine::Committed;
 use conclave_consensus::clients::frames::client_wire::ArchiveStatus;
 use conclave_consensus::clients::server::reads::Reads;
+use conclave_consensus::common::decision::Committed;
 use conclave_consensus::common::join::Join;
+use conclave_consensus::common::kv::Transaction;
 use conclave_consensus::common::membership::{
     ClientEntry, Genesis, Limits, Member, Membership, Role,
 };
@@ -22,7 +23,7 @@ use conclave_consensus::common::types::{
 use conclave_consensus::common::version::{ClusterVersion, Consent, LeftBehind, Switch};
 use conclave_consensus::execution::executor::Executor;
 use conclave_consensus::execution::governance::{Notice, Operation};
-use conclave_consensus::execution::kv::{KeyValueStore, Transaction};
+use conclave_consensus::execution::kv::KeyValueStore;
 use conclave_consensus::execution::ledger::{CheckpointJob, LedgerHandle};
 use conclave_consensus::execution::memory_storage::MemoryStorage;
 use conclave_consensus::host::{LedgerHost, LedgerOutput, LedgerTask};

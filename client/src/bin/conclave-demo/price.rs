@@ -5,8 +5,8 @@
 use conclave_client::cli::for_demo::{Cluster, Contender, Deceit, Shape, Writers, find_program};
 use conclave_client::cli::output::Failure;
 use conclave_client::text::thousands;
-use conclave_config::Protocol;
 use conclave_consensus::clients::frames::client_wire::NodeStatus;
+use conclave_consensus::common::protocols::Protocol;
 use conclave_consensus::common::quorum::Faults;
 use std::path::Path;
 use std::time::{Duration, Instant};

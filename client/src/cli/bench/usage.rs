@@ -2,7 +2,7 @@
 
 use conclave_client_lib::Client;
 use conclave_client_lib::internal::Signing;
-use conclave_consensus::agreement::engine::EngineStatus;
+use conclave_consensus::common::engine_status::EngineStatus;
 use conclave_consensus::common::types::ReplicaId;
 use std::collections::BTreeMap;
 use std::time::Duration;

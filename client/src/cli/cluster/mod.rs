@@ -8,9 +8,10 @@ pub(in crate::cli) mod writers;
 pub mod proxy;
 
 use conclave_client_lib::Client;
+use conclave_config::ExitCode;
 use conclave_config::home::client_config::ClientHome;
-use conclave_config::{Algorithm, ExitCode};
 use conclave_consensus::clients::frames::client_wire::NodeStatus;
+use conclave_consensus::common::protocols::Algorithm;
 use conclave_consensus::common::version::ClusterVersion;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};

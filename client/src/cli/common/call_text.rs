@@ -2,9 +2,9 @@
 
 use conclave_client_lib::applications::reason;
 use conclave_consensus::clients::call_json::{self, bytes, merged};
+use conclave_consensus::common::applications::{Answer, Write};
+use conclave_consensus::common::kv::call::{KeyRange, Op, OpResult};
 use conclave_consensus::common::outcome::Outcome;
-use conclave_consensus::execution::applications::{Answer, Write};
-use conclave_consensus::execution::kv::call::{KeyRange, Op, OpResult};
 use serde_json::{Value, json};
 
 /// Each put, delete and range that ran, in words and with its result. A put's result has its value too.

@@ -4,8 +4,8 @@ use conclave_client_lib::sealing::{Protection, Wrapped};
 use conclave_client_lib::text::insert_bytes;
 use conclave_client_lib::{Client, ClientError};
 use conclave_consensus::clients::sealing::inputs::{OPENED, envelopes_in, has_opened};
-use conclave_consensus::execution::kv::HasEntries;
-use conclave_consensus::execution::kv::call::Entry;
+use conclave_consensus::common::kv::HasEntries;
+use conclave_consensus::common::kv::call::Entry;
 use conclave_crypto::envelope::Envelope;
 use serde_json::{Map, Value};
 

@@ -6,7 +6,7 @@ use conclave_client_lib::text::{insert_bytes, one_line};
 use conclave_client_lib::{Changes, Client, WatchError, Watcher};
 use conclave_config::ExitCode;
 use conclave_consensus::clients::client::watch::WatchOptions;
-use conclave_consensus::execution::kv::call::{Entry, Event, EventKind, KeyRange, Revision};
+use conclave_consensus::common::kv::call::{Entry, Event, EventKind, KeyRange, Revision};
 use serde_json::{Map, Value, json};
 use std::ffi::OsString;
 use std::io::{self, Seek as _, Write as _};

@@ -7,8 +7,8 @@ use conclave_client_lib::sealing::Wrapped;
 use conclave_client_lib::{CallFailure, Client, ClientError, GovernError};
 use conclave_consensus::clients::frames::page_wire::PageQuery;
 use conclave_consensus::clients::sealing::inputs::envelopes_in;
+use conclave_consensus::common::kv::call::{KeyRange, Range, Revision};
 use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::kv::call::{KeyRange, Range, Revision};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 

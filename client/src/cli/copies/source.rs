@@ -7,7 +7,7 @@ use conclave_client_lib::text::shown;
 use conclave_client_lib::{Client, ClientError, ErrorKind};
 use conclave_consensus::clients::frames::page_wire::PageQuery;
 use conclave_consensus::clients::sealing::inputs::{envelopes_in, has_opened};
-use conclave_consensus::execution::kv::call::{Entry, KeyRange, Range, Revision};
+use conclave_consensus::common::kv::call::{Entry, KeyRange, Range, Revision};
 use conclave_crypto::Digest;
 use conclave_records::jsonb::without_lone_surrogates;
 use parking_lot::Mutex;

@@ -5,12 +5,12 @@ use conclave_client_lib::lease::{self, Lease};
 use conclave_client_lib::{Called, Client, ClientError};
 use conclave_consensus::clients::client::watch::{Update, WatchId, WatchOptions};
 use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::common::outcome::Refusal;
-use conclave_consensus::execution::kv::HasEntries as _;
-use conclave_consensus::execution::kv::call::{
+use conclave_consensus::common::kv::HasEntries as _;
+use conclave_consensus::common::kv::call::{
     Call, Entry, LeaseId, Op, OpResult, Reply, Response, Revision,
 };
-use conclave_consensus::execution::sessions::RequestPosition;
+use conclave_consensus::common::outcome::Refusal;
+use conclave_consensus::common::types::RequestPosition;
 use conclave_crypto::envelope::is_marked;
 use conclave_etcd::{Cluster, ClusterError, MayHold, Pending, RenewedLease, TimeToLive, Watches};
 use parking_lot::Mutex;

@@ -1,8 +1,8 @@
 //! Turns a failed call into the error of etcd's API.
 
 use conclave_client_lib::{CallFailure, ClientError, ErrorKind};
+use conclave_consensus::common::kv::call::CallError;
 use conclave_consensus::common::outcome::Refusal;
-use conclave_consensus::execution::kv::call::CallError;
 use conclave_etcd::ClusterError;
 
 /// The error that etcd's clients get for this failure.

@@ -2,8 +2,8 @@
 
 use conclave_client_lib::text::cell;
 use conclave_client_lib::{CallFailure, Client, ErrorKind};
+use conclave_consensus::common::kv::call::{Call, CallError, Op};
 use conclave_consensus::common::outcome::Refusal;
-use conclave_consensus::execution::kv::call::{Call, CallError, Op};
 use conclave_etcd::ClusterError;
 use parking_lot::Mutex;
 use std::time::{Duration, Instant};

@@ -2,8 +2,8 @@
 
 use conclave_client_lib::Client;
 use conclave_config::ExitCode;
+use conclave_consensus::common::applications::{Advice, Failure as Reason, Inquiry};
 use conclave_consensus::common::version::ClusterVersion;
-use conclave_consensus::execution::applications::{Advice, Failure as Reason, Inquiry};
 use conclave_consensus::execution::governance::extended::{self, ListedMotion};
 use conclave_consensus::execution::governance::{Deploy, EventPrefixes, Motion, Overview};
 use std::collections::BTreeMap;

@@ -2,11 +2,10 @@
 
 use conclave_client_lib::Client;
 use conclave_client_lib::applications::reason;
-use conclave_config::Attribution;
-use conclave_config::ExitCode;
+use conclave_config::{Attribution, ExitCode};
 use conclave_consensus::agreement::evidence::Proven;
+use conclave_consensus::common::applications::Answer;
 use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::execution::applications::Answer;
 use conclave_consensus::execution::governance::{Motion, Operation, Overview, Reply, extended};
 use serde_json::{Value, json};
 

@@ -4,9 +4,9 @@ use conclave_client_lib::Client;
 use conclave_client_lib::internal::ReplicaStatus;
 use conclave_client_lib::text::printable;
 use conclave_config::ExitCode;
+use conclave_consensus::common::applications::{Build, Version};
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::common::version::ClusterVersion;
-use conclave_consensus::execution::applications::{Build, Version};
 use conclave_consensus::execution::governance::{Deploy, Motion, Overview};
 use conclave_crypto::digest::Digest;
 

@@ -3,7 +3,7 @@
 use conclave_application::Forms;
 use conclave_client_lib::Client;
 use conclave_client_lib::secret_fields::Declaration;
-use conclave_consensus::execution::applications::{Advice, Inquiry};
+use conclave_consensus::common::applications::{Advice, Inquiry};
 use conclave_consensus::execution::governance::{Deploy, Overview};
 use conclave_module::Module;
 

@@ -6,7 +6,7 @@ use conclave_client_lib::Client;
 use conclave_client_lib::internal::ReplicaStatus;
 use conclave_client_lib::text::printable_start;
 use conclave_config::ExitCode;
-use conclave_consensus::agreement::engine::ReplicaRole;
+use conclave_consensus::common::engine_status::ReplicaRole;
 use conclave_consensus::common::quorum::Quorums;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::PublicKey;

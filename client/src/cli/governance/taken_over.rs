@@ -9,9 +9,10 @@ use conclave_client_lib::browse::Browser;
 use conclave_client_lib::text::{cell, shown};
 use conclave_config::ExitCode;
 use conclave_config::home::client_config::ClientHome;
+use conclave_consensus::common::key_changes::changes;
+use conclave_consensus::common::kv::prefix_end;
 use conclave_consensus::common::types::{ClientId, Sequence};
 use conclave_consensus::execution::governance::Operation;
-use conclave_consensus::execution::kv::{changes, prefix_end};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 

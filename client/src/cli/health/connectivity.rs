@@ -4,8 +4,8 @@
 //! call itself a backup.
 
 use conclave_client_lib::internal::ReplicaStatus;
-use conclave_consensus::agreement::engine::ReplicaRole;
 use conclave_consensus::clients::frames::client_wire::NodeStatus;
+use conclave_consensus::common::engine_status::ReplicaRole;
 use conclave_consensus::common::quorum::{Faults, Quorums};
 
 /// The connections between the replicas, as they report them.

@@ -3,8 +3,9 @@
 use clap::Args;
 use conclave_client_lib::internal::ReplicaStatus;
 use conclave_client_lib::text::shown;
-use conclave_config::{Algorithm, ExitCode, date};
+use conclave_config::{ExitCode, date};
 use conclave_consensus::clients::frames::client_wire::{LastSuspicion, NodeStatus};
+use conclave_consensus::common::protocols::Algorithm;
 use conclave_consensus::common::quorum::Quorums;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -256,9 +257,9 @@ pub(crate) fn json_rows(rows: &[ReplicaStatus], sizes: Quorums) -> Vec<Value> {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use conclave_consensus::agreement::engine::EngineStatus;
     use conclave_consensus::agreement::evidence::{Accusation, Subject};
     use conclave_consensus::clients::frames::client_wire::StatusDetails;
+    use conclave_consensus::common::engine_status::EngineStatus;
     use conclave_consensus::common::membership::Member;
     use conclave_consensus::common::quorum::Faults;
     use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, View};

@@ -2,8 +2,8 @@
 
 use conclave_client_lib::internal::ReplicaStatus;
 use conclave_config::ExitCode;
-use conclave_consensus::agreement::engine::ReplicaRole;
 use conclave_consensus::clients::frames::client_wire::NodeStatus;
+use conclave_consensus::common::engine_status::ReplicaRole;
 use conclave_consensus::common::quorum::{Faults, Quorums};
 
 use super::connectivity::Connectivity;

@@ -11,10 +11,10 @@
 //! the end of the file.
 
 use conclave_client_lib::{ClientError, Committed, ErrorKind};
-use conclave_consensus::common::wire;
-use conclave_consensus::execution::kv::{
+use conclave_consensus::common::kv::{
     Compare, Operation, OperationResult, Relation, Target, Transaction,
 };
+use conclave_consensus::common::wire;
 use conclave_crypto::digest::{Digest, digest};
 use conclave_crypto::envelope::sealed_bytes;
 use conclave_records::{ParsedRecord, Record, RecordError};
@@ -410,9 +410,9 @@ where
 #[cfg(test)]
 mod tests {
     use super::*;
+    use conclave_consensus::common::kv::KeyValue;
     use conclave_consensus::common::outcome::Refusal;
     use conclave_consensus::common::types::Sequence;
-    use conclave_consensus::execution::kv::KeyValue;
     use std::collections::BTreeMap;
     use std::sync::{Arc, Mutex};
 

@@ -3,7 +3,7 @@
 use conclave_client_lib::Client;
 use conclave_client_lib::text::thousands;
 use conclave_consensus::clients::frames::page_wire::PageQuery;
-use conclave_consensus::execution::kv::call::{Entry, KeyRange, Range};
+use conclave_consensus::common::kv::call::{Entry, KeyRange, Range};
 use conclave_crypto::{Digest, digest};
 use conclave_records::{ParsedRecord, Record, RecordError};
 use std::collections::HashMap;

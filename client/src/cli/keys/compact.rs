@@ -3,8 +3,8 @@
 use clap::Args;
 use conclave_client_lib::{CallFailure, ClientError};
 use conclave_config::ExitCode;
+use conclave_consensus::common::kv::call::{Call, CallError, Revision};
 use conclave_consensus::common::outcome::Refusal;
-use conclave_consensus::execution::kv::call::{Call, CallError, Revision};
 use serde_json::json;
 
 use crate::cli::common::Common;

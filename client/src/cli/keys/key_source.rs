@@ -8,8 +8,8 @@ use conclave_client_lib::{CallFailure, Client, ClientError, Committed};
 use conclave_consensus::clients::client::page_reader::Paged;
 use conclave_consensus::clients::frames::page_wire::{PageEntry, PageQuery};
 use conclave_consensus::clients::receipt::AnyReceipt;
-use conclave_consensus::execution::kv::KeyValue;
-use conclave_consensus::execution::kv::call::{LeaseId, Revision};
+use conclave_consensus::common::kv::KeyValue;
+use conclave_consensus::common::kv::call::{LeaseId, Revision};
 use serde_json::{Map, Value, json};
 
 use super::pages::{Page, Pages};

@@ -5,7 +5,7 @@ use conclave_client_lib::{Client, WatchError, WatchOptions, Watcher};
 use conclave_config::ExitCode;
 use conclave_consensus::clients::frames::page_wire::Tip;
 use conclave_consensus::clients::sealing::inputs::envelopes_in;
-use conclave_consensus::execution::kv::call::{Entry, EventKind, Revision};
+use conclave_consensus::common::kv::call::{Entry, EventKind, Revision};
 use conclave_crypto::envelope::is_marked;
 use conclave_records::jsonb;
 use std::collections::{BTreeMap, BTreeSet};

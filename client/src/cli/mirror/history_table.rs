@@ -1,8 +1,7 @@
 //! The tables of `mirror --history`: NAME_history has the changes, and NAME_history_mirror says how far they go.
 
-use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::past::Place;
-use conclave_consensus::execution::sessions::RequestPosition;
+use conclave_consensus::common::past::Place;
+use conclave_consensus::common::types::{RequestPosition, Sequence};
 use conclave_crypto::Digest;
 use tokio_postgres::types::ToSql;
 

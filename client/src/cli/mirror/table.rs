@@ -1,7 +1,7 @@
 //! A mirror's two tables: NAME has the rows, and NAME_mirror has one row that says what they are a copy of.
 
+use conclave_consensus::common::kv::call::Revision;
 use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::kv::call::Revision;
 use conclave_crypto::{Digest, digest};
 use serde_json::json;
 use std::collections::BTreeSet;

@@ -2,7 +2,7 @@
 
 use conclave_client_lib::text::thousands;
 use conclave_consensus::clients::frames::past_wire::CHANGES_MAX;
-use conclave_consensus::execution::past::Selection;
+use conclave_consensus::common::past::Selection;
 use conclave_records::sheet::HISTORY;
 use serde_json::{Value, json};
 

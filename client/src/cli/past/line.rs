@@ -3,10 +3,10 @@
 use conclave_client_lib::sealing::Protection;
 use conclave_client_lib::text::cell;
 use conclave_client_lib::{Client, ClientError};
+use conclave_consensus::common::applications::{EventHead, EventId, EventRecord};
+use conclave_consensus::common::kv::call::{Entry, PutLease};
+use conclave_consensus::common::past::{Cause, Change, Origin, Place};
 use conclave_consensus::common::wire;
-use conclave_consensus::execution::applications::{EventHead, EventId, EventRecord};
-use conclave_consensus::execution::kv::call::{Entry, PutLease};
-use conclave_consensus::execution::past::{Cause, Change, Origin, Place};
 use conclave_crypto::Digest;
 use conclave_crypto::envelope::Envelope;
 use serde_json::{Map, Value, json};

@@ -3,9 +3,8 @@
 use conclave_client_lib::browse::Change;
 use conclave_config::ExitCode;
 use conclave_consensus::clients::receipt::Facts;
-use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::kv::changes_of;
-use conclave_consensus::execution::sessions::RequestPosition;
+use conclave_consensus::common::key_changes::changes_of;
+use conclave_consensus::common::types::{RequestPosition, Sequence};
 
 use crate::cli::common::archive_option::ArchiveSource;
 use crate::cli::output::Failure;

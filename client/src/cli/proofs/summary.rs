@@ -3,15 +3,15 @@
 
 use conclave_consensus::clients::call_json::{self, bytes, merged};
 use conclave_consensus::clients::receipt::{application_words, call_words};
+use conclave_consensus::common::applications::Write;
+use conclave_consensus::common::kv::call::{self, Call, Op, OpResult, Response};
+use conclave_consensus::common::kv::{
+    Answer, Compare, Operation, OperationResult, Target, Transaction,
+};
 use conclave_consensus::common::message::RequestBody;
 use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::wire;
-use conclave_consensus::execution::applications::Write;
 use conclave_consensus::execution::governance::{self, Reply, extended};
-use conclave_consensus::execution::kv::call::{self, Call, Op, OpResult, Response};
-use conclave_consensus::execution::kv::{
-    Answer, Compare, Operation, OperationResult, Target, Transaction,
-};
 use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};

@@ -1,13 +1,14 @@
 //! `conclave genesis assemble`.
 
 use clap::{Args, Subcommand};
+use conclave_config::ExitCode;
 use conclave_config::genesis::assemble::{self, AssembleOptions, fingerprint};
 use conclave_config::genesis::settings::limits;
 use conclave_config::genesis::warnings::warnings;
 use conclave_config::home::first_homes;
 use conclave_config::home::members_file::MembersFile;
 use conclave_config::program::command_line::on_disk;
-use conclave_config::{Algorithm, ExitCode};
+use conclave_consensus::common::protocols::Algorithm;
 use serde_json::json;
 use std::path::PathBuf;
 
@@ -38,7 +39,7 @@ struct Assemble {
     #[arg(long, value_name = "NAME")]
     name: String,
     /// How the replicas agree: pbft, tendermint, raft, paxos, vsr or zab
-    #[arg(long, default_value_t, value_name = "NAME")]
+    #[arg(long, default_value_t, value_name = "NAME", value_parser = conclave_config::protocol::parse)]
     protocol: Algorithm,
     /// Sets a limit; repeat it for several
     #[arg(long, value_name = "NAME=VALUE")]

@@ -6,7 +6,7 @@ use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::routing::get;
 use conclave_client_lib::{Changes, Client, Watcher};
 use conclave_consensus::clients::client::watch::WatchOptions;
-use conclave_consensus::execution::kv::call::KeyRange;
+use conclave_consensus::common::kv::call::KeyRange;
 use futures_util::stream::{self, Stream};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;

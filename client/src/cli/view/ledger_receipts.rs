@@ -6,11 +6,12 @@ use axum::routing::post;
 use axum::{Json, Router};
 use conclave_client_lib::browse::Browser;
 use conclave_config::text::decode;
-use conclave_consensus::clients::receipt::Demand;
-use conclave_consensus::clients::receipt::{Facts, RECEIPT_BYTES_MAX, Receipt, RequestFacts};
+use conclave_consensus::clients::receipt::{
+    Demand, Facts, RECEIPT_BYTES_MAX, Receipt, RequestFacts,
+};
+use conclave_consensus::common::key_changes::{KeyChange, changes};
 use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::execution::kv::{KeyChange, changes};
-use conclave_consensus::execution::sessions::RequestPosition;
+use conclave_consensus::common::types::RequestPosition;
 use conclave_crypto::envelope::Envelope;
 use conclave_verdict::{Place, Verified};
 use serde_json::{Value, json};

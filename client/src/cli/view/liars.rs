@@ -6,14 +6,15 @@ use conclave_client_lib::Client;
 use conclave_client_lib::browse::Browser;
 use conclave_client_lib::internal::ReplicaStatus;
 use conclave_client_lib::text::to_base64;
-use conclave_config::{Attribution, Protocol};
+use conclave_config::Attribution;
 use conclave_consensus::agreement::evidence::{
     Accusation, EvidenceFile, Proven, SignedBody, Verdict,
 };
 use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::common::message::{Attestation, kind};
+use conclave_consensus::common::message::Attestation;
+use conclave_consensus::common::protocols::Protocol;
 use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::common::wire;
+use conclave_consensus::common::{kind, wire};
 use conclave_crypto::digest::digest;
 use data_encoding::HEXLOWER;
 use parking_lot::Mutex;

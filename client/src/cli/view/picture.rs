@@ -172,7 +172,7 @@ mod tests {
     use super::*;
     use crate::cli::health::findings::tests::{details, healthy};
     use crate::cli::health::status::tests::row;
-    use conclave_config::Algorithm;
+    use conclave_consensus::common::protocols::Algorithm;
 
     fn of(rows: &[ReplicaStatus]) -> Value {
         let (sizes, protocol) = (Faults::Byzantine.of(4), Algorithm::Pbft);

@@ -1,10 +1,11 @@
 //! Makes evidence of what a peer signed, and reports it. [`crate::agreement::evidence`] judges it.
 
-use super::message::Vote;
 use super::{Core, Hooks};
 use crate::agreement::engine::Effect;
 use crate::agreement::evidence::Evidence;
-use crate::common::message::{Batch, kind};
+use crate::agreement::statements::certificate::Vote;
+use crate::common::kind;
+use crate::common::message::Batch;
 use crate::common::types::{Epoch, ReplicaId};
 use conclave_crypto::mistake;
 use conclave_crypto::signature::{Signable, Signed};

@@ -7,10 +7,11 @@
 use super::accusing::two_values;
 use super::message::Shared;
 use super::{Core, Hooks, record};
-use crate::agreement::engine::{Checkpointed, Effect, Reject, To};
+use crate::agreement::engine::{Effect, Reject, To};
 use crate::agreement::installation::Installation;
 use crate::agreement::marks::idle_mark_pause_ms;
 use crate::agreement::statements::certificate::checkpoints_needed;
+use crate::common::decision::Checkpointed;
 use crate::common::message::{Checkpoint, CheckpointCertificate, CheckpointVote};
 use crate::common::types::{Epoch, ReplicaId, Sequence};
 use crate::common::wire;

@@ -6,15 +6,14 @@
 //! clients' signatures are not checked: a correct replica verified them before it voted.
 
 use super::accusing::forged_proposal;
-use super::message::{Decided, Shared, Vote};
+use super::message::{Decided, Shared};
 use super::progress::{PastEpoch, Progress};
 use crate::agreement::engine::{DecodeContext, Reject};
 use crate::agreement::requests::FORWARD_ITEMS_MAX;
 use crate::agreement::statements::CheckedVotes;
 use crate::agreement::statements::certificate::{
-    CertificateError, Keys, Statement, check_quorum, check_signatures, verify_checkpoint,
+    CertificateError, Keys, Statement, Vote, check_quorum, check_signatures, verify_checkpoint,
 };
-use crate::common::authorize;
 use crate::common::configuration::Configuration;
 use crate::common::limits::{self, REPLICAS_MAX};
 use crate::common::membership::Membership;
@@ -25,7 +24,7 @@ use crate::common::message::{
 use crate::common::quorum::Faults;
 use crate::common::types::{Epoch, ReplicaId, Sequence};
 use crate::common::version::{ClusterVersion, Consent, Switch};
-use crate::common::wire;
+use crate::common::{authorize, wire};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::VerifyingKey;
 use conclave_crypto::mistake;

@@ -1,8 +1,9 @@
 //! Hands decided batches to the ledger: in order, each once, and only as fast as it executes them.
 
 use super::{Core, Hooks};
-use crate::agreement::engine::{Committed, Effect, RUN_BLOCKS, RUN_BYTES};
+use crate::agreement::engine::Effect;
 use crate::agreement::statements::certificate::CommitCertificate;
+use crate::common::decision::{Committed, RUN_BLOCKS, RUN_BYTES};
 use crate::common::message::Batch;
 use crate::common::types::Sequence;
 use crate::common::wire;

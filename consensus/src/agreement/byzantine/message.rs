@@ -2,8 +2,8 @@
 //!
 //! Each engine has a message type of its own, which says how a [`Shared`] is numbered on the wire.
 
-use crate::agreement::engine::Committed;
 use crate::agreement::statements::certificate::{CommitCertificate, Short, Statement};
+use crate::common::decision::Committed;
 use crate::common::in_flight::Payload;
 use crate::common::message::{Batch, CheckpointCertificate, CheckpointVote, EpochEnd, Rejoin};
 use crate::common::types::{Epoch, ReplicaId, Sequence, View};
@@ -15,9 +15,6 @@ use conclave_crypto::signature::Signed;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::sync::Arc;
-
-// This name was released in this module.
-pub use crate::agreement::statements::certificate::Vote;
 
 /// How far a replica has come. Unsigned: nothing but its sender's word.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -61,8 +61,9 @@ use self::message::{Decided, Report, Shared};
 use self::probe::Probe;
 use self::seats::Seats;
 use self::switch::Switching;
+use super::verifier::Verifier;
 use crate::agreement::engine::{
-    After, Committed, DecodeContext, Effect, Engine, JournalKey, Record, Reject, To, Verifier,
+    After, DecodeContext, Effect, Engine, JournalKey, Record, Reject, To,
 };
 use crate::agreement::evidence::Subject;
 use crate::agreement::links::Links;
@@ -71,6 +72,7 @@ use crate::agreement::requests::{Pace, RequestQueue};
 use crate::agreement::round_trips::RoundTrips;
 use crate::agreement::statements::certificate::{CommitCertificate, Keys};
 use crate::common::configuration::Configuration;
+use crate::common::decision::Committed;
 use crate::common::epoch_ends::EpochEnds;
 use crate::common::membership::{Limits, Membership};
 use crate::common::message::Batch;
@@ -96,8 +98,7 @@ pub use self::record::{initial_records, rejoin_marker, unused_nonce_record};
 pub(crate) use self::recovery::Journal;
 pub use self::recovery::{EngineConfig, RecoverError};
 
-// These names were released in this module.
-pub use crate::agreement::statements::{CheckedVotes, certificate};
+use crate::agreement::statements::CheckedVotes;
 
 /// Batches are kept in memory for this many sequences above the last decided one.
 pub(crate) const BODIES_AHEAD: u64 = 16;

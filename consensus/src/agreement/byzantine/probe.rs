@@ -6,9 +6,10 @@
 //!
 //! A replica without a vote asks only when an epoch gives it one. Its journal may be a copy from before that epoch.
 
-use super::message::{Shared, Vote};
+use super::message::Shared;
 use super::{Core, Hooks};
 use crate::agreement::engine::{Effect, Reject, To};
+use crate::agreement::statements::certificate::Vote;
 use crate::common::message::{CheckpointCertificate, CheckpointVote};
 use crate::common::types::{Epoch, ReplicaId, Sequence};
 use conclave_crypto::digest::digest;

@@ -9,7 +9,7 @@
 //! executed that end.
 
 use super::{BODIES_AHEAD, Core, Hooks};
-use crate::agreement::engine::ReplicaRole;
+use crate::common::engine_status::ReplicaRole;
 use crate::common::membership::{Member, Membership};
 use crate::common::roster::{Roster, Stage};
 use crate::common::types::ReplicaId;

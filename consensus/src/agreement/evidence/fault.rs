@@ -9,9 +9,9 @@
 use super::{Evidence, EvidenceError, Proof, Subject};
 use crate::agreement::statements::proposals::follows_from;
 use crate::agreement::statements::view_change::{NewView, Sealed, ViewChange};
-use crate::common::message::{Attestation, Batch, CheckpointVote, SignedRequest, kind};
+use crate::common::message::{Attestation, Batch, CheckpointVote, SignedRequest};
 use crate::common::types::{Sequence, View};
-use crate::common::wire;
+use crate::common::{kind, wire};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::KeyCache;
 use conclave_crypto::mistake;

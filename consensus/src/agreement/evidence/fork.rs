@@ -2,7 +2,7 @@
 
 use super::Evidence;
 use crate::agreement::statements::certificate::CommitCertificate;
-use crate::common::message::kind;
+use crate::common::kind;
 
 impl Evidence {
     /// Evidence against each replica that signed both certificates; the caller verifies it. There is none across epochs or

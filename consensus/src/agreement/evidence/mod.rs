@@ -27,12 +27,13 @@ mod fork;
 #[cfg(test)]
 mod tests;
 mod verdict;
+mod words;
 
 pub use self::file::{EVIDENCE_BYTES_MAX, EvidenceFile, Proven};
 pub use self::verdict::Verdict;
 
 use crate::common::epoch_chain::ChainError;
-use crate::common::message::kind;
+use crate::common::kind;
 use crate::common::types::{Epoch, ReplicaId, Sequence, View};
 use conclave_crypto::digest::{Digest, digest};
 use conclave_crypto::keys::VerifyingKey;
@@ -76,7 +77,7 @@ pub struct Evidence {
     pub culprit: ReplicaId,
     /// The epoch whose keys verify the signatures.
     pub epoch: Epoch,
-    /// The signed type, see [`crate::common::message::kind`].
+    /// The signed type, see [`crate::common::kind`].
     pub kind: u8,
     /// The signed statements.
     pub proof: Proof,

@@ -1,7 +1,7 @@
 //! What a proof says about the holder of a key, however many others collude.
 
 use super::Accusation;
-use crate::common::message::kind;
+use crate::common::kind;
 use conclave_crypto::mistake;
 use std::fmt;
 

@@ -4,20 +4,19 @@
 //! [`crate::agreement::byzantine::decode`].
 
 use super::frame::Large;
-use super::message::{Message, NewView, OwnVotes, PrePrepare, Sealed, ViewChange, shared_message};
+use super::message::{Message, OwnVotes, PrePrepare, shared_message};
 use super::progress::{Phase, Progress};
 use super::{rules, vouching};
 use crate::agreement::byzantine::BODIES_AHEAD;
 use crate::agreement::byzantine::accusing::two_values;
 use crate::agreement::byzantine::decode::{Decoder, parse, rejected};
-use crate::agreement::byzantine::message::Vote;
 use crate::agreement::engine::{DecodeContext, Reject};
-use crate::agreement::statements::certificate::Statement;
+use crate::agreement::statements::certificate::{Statement, Vote};
 use crate::agreement::statements::prepared::{PreparedCertificate, primary, view_changes_needed};
-use crate::common::message::kind;
+use crate::agreement::statements::view_change::{NewView, Sealed, ViewChange};
 use crate::common::quorum::Faults;
 use crate::common::types::{ReplicaId, Sequence, View};
-use crate::common::wire;
+use crate::common::{kind, wire};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::VerifyingKey;
 use conclave_crypto::{mistake, reached};

@@ -4,13 +4,14 @@
 //! that as a SUSPECT of all lower views, and so come up to it. Above it, the replica repeats what all of them sign.
 
 use super::log::Instance;
-use super::message::{Message, Sealed, ViewChange};
+use super::message::Message;
 use super::{Pbft, rules};
 use crate::agreement::byzantine::message::Report;
 use crate::agreement::byzantine::{highest_credible, unanimous};
 use crate::agreement::engine::To;
 use crate::agreement::statements::prepared::PreparedCertificate;
-use crate::common::message::kind;
+use crate::agreement::statements::view_change::{Sealed, ViewChange};
+use crate::common::kind;
 use crate::common::types::{ReplicaId, Sequence, View};
 use conclave_crypto::{mistake, reached};
 use std::collections::BTreeMap;

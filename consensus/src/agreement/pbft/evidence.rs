@@ -1,14 +1,14 @@
 //! Proves a primary faulty: for two proposals in one slot, or for a NEW-VIEW that does not follow from its V.
 
 use super::Pbft;
-use super::message::{Message, NewView, Sealed, ViewChange};
+use super::message::Message;
 use crate::agreement::byzantine::accusing::two_votes;
-use crate::agreement::byzantine::message::Vote;
 use crate::agreement::engine::{Reject, To};
 use crate::agreement::evidence::Evidence;
-use crate::agreement::statements::certificate::Statement;
+use crate::agreement::statements::certificate::{Statement, Vote};
 use crate::agreement::statements::prepared::primary;
-use crate::common::message::kind;
+use crate::agreement::statements::view_change::{NewView, Sealed, ViewChange};
+use crate::common::kind;
 use crate::common::types::{ReplicaId, Sequence};
 use std::sync::Arc;
 

@@ -21,9 +21,10 @@ impl Large {
 
 #[cfg(test)]
 mod tests {
-    use super::super::message::{Decided, Message, OwnVotes, PrePrepare, Vote};
+    use super::super::message::{Message, OwnVotes, PrePrepare};
     use super::*;
-    use crate::agreement::statements::certificate::{CommitCertificate, Statement};
+    use crate::agreement::byzantine::message::Decided;
+    use crate::agreement::statements::certificate::{CommitCertificate, Statement, Vote};
     use crate::common::message::Batch;
     use crate::common::types::{Epoch, Sequence, View};
     use crate::common::wire;

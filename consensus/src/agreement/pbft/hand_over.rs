@@ -9,9 +9,9 @@
 use super::Pbft;
 use crate::agreement::byzantine::{BODIES_AHEAD, UNEXECUTED_MAX};
 use crate::agreement::candidacy::{Nomination, TransferRefusal};
-use crate::agreement::engine::Reason;
 use crate::agreement::statements::prepared::primary;
 use crate::agreement::successors::{Fitness, REST_MS};
+use crate::common::engine_status::Reason;
 use crate::common::types::{ReplicaId, View};
 use conclave_crypto::{mistake, reached};
 use std::cmp::Reverse;

@@ -2,10 +2,11 @@
 
 use super::{Pbft, record};
 use crate::agreement::byzantine::{Journal, RecoverError};
-use crate::agreement::engine::{Committed, JournalKey};
+use crate::agreement::engine::JournalKey;
 use crate::agreement::journaled::{Journaled, JournaledBatch, Standing};
 use crate::agreement::statements::certificate::{CommitCertificate, Statement};
 use crate::agreement::statements::prepared::PreparedCertificate;
+use crate::common::decision::Committed;
 use crate::common::types::Sequence;
 
 impl Pbft {

@@ -1,8 +1,7 @@
 //! The state of one slot of the log, in the current view and across views.
 
 use super::progress::Phase;
-use crate::agreement::byzantine::message::Vote;
-use crate::agreement::statements::certificate::CommitCertificate;
+use crate::agreement::statements::certificate::{CommitCertificate, Vote};
 use crate::agreement::statements::prepared::PreparedCertificate;
 use crate::common::message::Batch;
 use crate::common::types::{ReplicaId, View};

@@ -18,10 +18,9 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::sync::Arc;
 
-// These names were released in this module.
-pub use crate::agreement::byzantine::message::{Decided, Report};
-pub use crate::agreement::statements::certificate::Vote;
-pub use crate::agreement::statements::view_change::{NewView, Sealed, ViewChange};
+use crate::agreement::byzantine::message::{Decided, Report};
+use crate::agreement::statements::certificate::Vote;
+use crate::agreement::statements::view_change::{NewView, Sealed, ViewChange};
 
 /// OSDI'99 §4.2 PRE-PREPARE with its batch. The signature covers the batch by its digest only.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -68,14 +68,16 @@ use crate::agreement::byzantine::{self, Core, DUE_ROUNDS_MAX, Search};
 use crate::agreement::candidacy::{Candidacy, TransferRefusal};
 use crate::agreement::checkpoint_lag::CheckpointLag;
 use crate::agreement::engine::{
-    Committed, DecodeContext, Effect, Engine, EngineStatus, HeaderLookup, Input, Record, Reject,
-    ReplicaRole, SlotStep, StepKind, ViewStep,
+    DecodeContext, Effect, Engine, HeaderLookup, Input, Record, Reject, SlotStep, StepKind,
+    ViewStep,
 };
 use crate::agreement::links::Links;
 use crate::agreement::lost_journals::{EchoOrder, EchoRefusal, EchoState};
 use crate::agreement::requests::Pace;
 use crate::agreement::statements::prepared;
 use crate::agreement::successors::Successors;
+use crate::common::decision::Committed;
+use crate::common::engine_status::{EngineStatus, ReplicaRole};
 use crate::common::in_flight::Payload;
 use crate::common::membership::{Member, Membership};
 use crate::common::message::{Batch, EpochEnd};
@@ -83,27 +85,11 @@ use crate::common::quorum::Quorums;
 use crate::common::types::{ClientId, Epoch, ReplicaId, Sequence, SessionId, Timestamp, View};
 use crate::common::version::Consent;
 use conclave_crypto::{mistake, reached};
-use std::collections::BTreeSet;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::sync::Arc;
 
 pub use self::progress::{Phase, Progress};
-pub use crate::agreement::byzantine::{
-    CheckedVotes, EngineConfig as PbftConfig, PastEpoch, RecoverError,
-};
-pub use crate::agreement::statements::certificate::verify_commit_certificate;
-
-/// Certificates, under the paths at which they were released.
-pub mod certificate {
-    pub use crate::agreement::statements::certificate::{
-        CertificateError, CommitCertificate, Keys, Statement, keys_of, verify_checkpoint,
-        verify_commit_certificate,
-    };
-    pub use crate::agreement::statements::prepared::{
-        PreparedCertificate, primary, verify_prepared_certificate,
-    };
-}
 
 /// A vote reserves this many sequences beyond its own.
 const RESERVE_AHEAD: u64 = 16;

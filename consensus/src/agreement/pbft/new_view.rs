@@ -3,20 +3,18 @@
 //! O follows from V alone, by [`proposals_of`]; a backup accepts a NEW-VIEW only when its own computation yields the
 //! same. V is sent as digests: a backup that lacks one of its VIEW-CHANGEs asks the replica that sent the NEW-VIEW.
 
-use super::Pbft;
 use super::evidence::unfounded_new_view;
-use super::message::{Message, NewView, Sealed, ViewChange};
-use super::{RESERVE_AHEAD, null_batch, record, rules};
+use super::message::Message;
+use super::{Pbft, RESERVE_AHEAD, null_batch, record, rules};
 use crate::agreement::byzantine::Core;
 use crate::agreement::byzantine::accusing::{two_values, two_votes};
-use crate::agreement::byzantine::message::Vote;
 use crate::agreement::engine::{Reject, To};
-use crate::agreement::statements::certificate::Statement;
+use crate::agreement::statements::certificate::{Statement, Vote};
 use crate::agreement::statements::prepared::{self, PreparedCertificate, view_changes_needed};
 use crate::agreement::statements::proposals::{Conflict, Proposals, proposals_of};
-use crate::common::message::kind;
+use crate::agreement::statements::view_change::{NewView, Sealed, ViewChange};
 use crate::common::types::{ReplicaId, Sequence, View};
-use crate::common::wire;
+use crate::common::{kind, wire};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signature;
 use conclave_crypto::{mistake, reached};

@@ -4,21 +4,19 @@
 //! load. A vote at n needs a durable reservation that reaches n; COMMIT also
 //! needs the batch and its prepared certificate durable, which is the one sync of a request.
 
-use super::log::{Check, Instance};
+use super::log::{self, Check, Instance};
 use super::message::{Message, PrePrepare};
-use super::{Pbft, RESERVE_AHEAD, log, null_batch, record, rules};
+use super::{Pbft, RESERVE_AHEAD, null_batch, record, rules};
 use crate::agreement::byzantine::accusing::two_votes;
-use crate::agreement::byzantine::message::Vote;
 use crate::agreement::byzantine::{BODIES_AHEAD, Core, Hooks, UNEXECUTED_MAX};
 use crate::agreement::engine::{Effect, Reject, To};
 use crate::agreement::requests::{self, Offered, Origin};
-use crate::agreement::statements::certificate::{CommitCertificate, Statement};
+use crate::agreement::statements::certificate::{CommitCertificate, Statement, Vote};
 use crate::agreement::statements::prepared::{PreparedCertificate, prepares_needed};
-use crate::common::message::{Batch, SignedRequest, kind};
-use crate::common::tagged;
+use crate::common::message::{Batch, SignedRequest};
 use crate::common::types::{ReplicaId, Sequence};
 use crate::common::version::Consent;
-use crate::common::wire;
+use crate::common::{kind, tagged, wire};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::PublicKey;
 use conclave_crypto::signature::Signed;

@@ -2,13 +2,13 @@
 //! in any certificate. Such a vote proves that the journal is an old copy.
 
 use super::Pbft;
-use super::message::{Message, NewView, OwnVotes, Sealed, ViewChange};
+use super::message::{Message, OwnVotes};
 use crate::agreement::byzantine::Core;
-use crate::agreement::byzantine::message::Vote;
 use crate::agreement::engine::{Reject, To};
-use crate::agreement::statements::certificate::Statement;
+use crate::agreement::statements::certificate::{Statement, Vote};
 use crate::agreement::statements::prepared::{PreparedCertificate, primary};
-use crate::common::message::kind;
+use crate::agreement::statements::view_change::{NewView, Sealed, ViewChange};
+use crate::common::kind;
 use crate::common::types::{Epoch, ReplicaId, Sequence, View};
 use conclave_crypto::reached;
 use std::sync::Arc;

@@ -1,8 +1,9 @@
 //! How far a replica has come. Its decoders use this to refuse messages that are out of date before they check their
 //! signatures.
 
-use super::message::{Sealed, ViewChange};
-use crate::agreement::byzantine::{CheckedVotes, PastEpoch};
+use crate::agreement::byzantine::PastEpoch;
+use crate::agreement::statements::CheckedVotes;
+use crate::agreement::statements::view_change::{Sealed, ViewChange};
 use crate::common::configuration::Configuration;
 use crate::common::types::{Epoch, ReplicaId, Sequence, View};
 use conclave_crypto::digest::Digest;

@@ -11,9 +11,9 @@
 //!
 //! All are in canonical encoding. A record of an earlier epoch than the current one is void.
 
-use super::message::{NewView, Sealed, ViewChange};
 use crate::agreement::byzantine::{Journal, RecoverError};
 use crate::agreement::engine::JournalKey;
+use crate::agreement::statements::view_change::{NewView, Sealed, ViewChange};
 use crate::common::message::Batch;
 use crate::common::types::{Epoch, Sequence, View};
 use crate::common::wire;

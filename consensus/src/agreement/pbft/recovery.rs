@@ -3,20 +3,20 @@
 //! A record of an earlier epoch is void. Batches whose commit mark is journaled and which the ledger lost are handed over
 //! again.
 
-use super::message::{Message, Sealed, ViewChange};
+use super::message::Message;
 use super::own_votes::Accounted;
 use super::record::{self, Reserved, StoredNewView};
 use super::signer::Signer;
 use super::suspect::Suspecting;
 use super::view_change::ViewChanges;
 use super::{Due, Pbft};
-use crate::agreement::byzantine::message::Vote;
 use crate::agreement::byzantine::{self, Core, EngineConfig, Journal, RecoverError};
 use crate::agreement::checkpoint_lag::CheckpointLag;
 use crate::agreement::engine::{Effect, JournalKey, Record};
 use crate::agreement::requests::Pace;
-use crate::agreement::statements::certificate::CommitCertificate;
+use crate::agreement::statements::certificate::{CommitCertificate, Vote};
 use crate::agreement::statements::prepared::PreparedCertificate;
+use crate::agreement::statements::view_change::{Sealed, ViewChange};
 use crate::common::message::{Batch, LedgerTip};
 use crate::common::types::{Sequence, Timestamp, View};
 use conclave_crypto::digest::Digest;

@@ -3,10 +3,10 @@
 
 use super::message::{Message, PrePrepare};
 use super::{Pbft, rules};
-use crate::agreement::byzantine::message::{Report, Vote};
+use crate::agreement::byzantine::message::Report;
 use crate::agreement::byzantine::{BODIES_AHEAD, Core};
 use crate::agreement::engine::To;
-use crate::agreement::statements::certificate::Statement;
+use crate::agreement::statements::certificate::{Statement, Vote};
 use crate::common::size::LARGE_BYTES;
 use crate::common::types::ReplicaId;
 use conclave_crypto::digest::Digest;

@@ -1,10 +1,11 @@
 //! The conditions and single steps of the protocol, one small function each. The simulator plants mistakes here, so
 //! that the handlers read as the paper does.
 
-use super::message::{Message, Sealed, ViewChange, shared_message};
+use super::message::{Message, shared_message};
 use super::{Pbft, record};
 use crate::agreement::engine::{After, JournalKey};
 use crate::agreement::statements::prepared::PreparedCertificate;
+use crate::agreement::statements::view_change::{Sealed, ViewChange};
 use crate::common::types::{Sequence, View};
 use crate::common::wire;
 use conclave_crypto::digest::Digest;

@@ -5,9 +5,8 @@
 //! sequence, it signs PRE-PREPAREs and PREPAREs only for the digests that the view's NEW-VIEW names. An attempt to sign
 //! another vote is a bug in this program, so it fails an assertion, also in release builds.
 
-use crate::agreement::byzantine::message::Vote;
-use crate::agreement::statements::certificate::Statement;
-use crate::common::message::kind;
+use crate::agreement::statements::certificate::{Statement, Vote};
+use crate::common::kind;
 use crate::common::types::{Sequence, View};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;

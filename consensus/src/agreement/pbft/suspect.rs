@@ -34,7 +34,8 @@
 
 use super::Pbft;
 use super::message::Message;
-use crate::agreement::engine::{Effect, Reason, Reject, Suspicion, To};
+use crate::agreement::engine::{Effect, Reject, To};
+use crate::common::engine_status::{Reason, Suspicion};
 use crate::common::message::Batch;
 use crate::common::types::{ClientId, Epoch, ReplicaId, Sequence, View};
 use conclave_crypto::{mistake, reached};

@@ -5,13 +5,14 @@
 
 use super::Pbft;
 use super::echo::Opened;
-use super::message::{Message, NewView, Sealed, ViewChange};
+use super::message::Message;
 use super::new_view::PendingNewView;
 use super::progress::Changes;
 use crate::agreement::byzantine::Core;
 use crate::agreement::byzantine::accusing::two_values;
 use crate::agreement::engine::{Reject, To};
 use crate::agreement::statements::prepared::{PreparedCertificate, primary};
+use crate::agreement::statements::view_change::{NewView, Sealed, ViewChange};
 use crate::common::types::{ReplicaId, Sequence, View};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::{mistake, reached};

@@ -48,8 +48,9 @@ impl Adopted {
     pub fn includes(&self, height: Sequence, proof: &[u8]) -> bool {
         let Some(index) = height.0.checked_sub(self.base.0 + 1) else { return true };
         let term = usize::try_from(index).ok().and_then(|index| self.terms.get(index));
-        term.is_some_and(|term| super::verify_proof(proof).is_ok_and(|proven| proven == *term))
-            || mistake!("raft-adoption-ignores-ledger")
+        term.is_some_and(|term| {
+            crate::common::commit_proof::verify_proof(proof).is_ok_and(|proven| proven == *term)
+        }) || mistake!("raft-adoption-ignores-ledger")
     }
 }
 

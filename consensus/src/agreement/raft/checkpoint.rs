@@ -4,10 +4,10 @@
 //! disk holds a checkpoint: from there on the log may begin. A crash changes no state, but a flipped bit
 //! may: so replicas compare their checkpoints, and one that differs from a majority stops.
 
-use super::Raft;
 use super::message::CheckpointDigest;
-use super::record;
-use crate::agreement::engine::{Checkpointed, Effect};
+use super::{Raft, record};
+use crate::agreement::engine::Effect;
+use crate::common::decision::Checkpointed;
 use crate::common::message::{Checkpoint, CheckpointCertificate};
 use crate::common::types::{ReplicaId, Sequence};
 use crate::common::wire;

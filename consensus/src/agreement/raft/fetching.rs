@@ -18,9 +18,10 @@
 use super::Raft;
 use super::message::{Entry, Message};
 use super::proposing::UNEXECUTED_MAX;
-use crate::agreement::engine::{Effect, RUN_BLOCKS, RUN_BYTES, Reject, To};
-use crate::agreement::requests::slow_link_ms;
+use crate::agreement::engine::{Effect, Reject, To};
+use crate::common::decision::{RUN_BLOCKS, RUN_BYTES};
 use crate::common::response_time::ResponseTime;
+use crate::common::size::slow_link_ms;
 use crate::common::types::{ReplicaId, Sequence};
 use conclave_crypto::mistake;
 use std::collections::BTreeMap;

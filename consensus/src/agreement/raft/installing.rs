@@ -50,7 +50,7 @@ impl Raft {
         proof: &[u8],
     ) {
         let height = certificate.checkpoint.height;
-        let Ok(term) = super::verify_proof(proof) else {
+        let Ok(term) = crate::common::commit_proof::verify_proof(proof) else {
             let reason = format!(
                 "the state that another replica sent does not say in which term block {height} was decided; move \
                  data/ledger away and keep it, then start this replica again"

@@ -85,12 +85,13 @@ use self::log::Log;
 use self::message::{Append, Entry, Message};
 use self::peers::Peers;
 use self::proposing::{CHECKPOINTS_BEHIND_MAX, UNEXECUTED_MAX};
+use super::verifier::Verifier;
 use crate::agreement::candidacy::{Candidacy, TransferRefusal};
 use crate::agreement::checkpoint_lag::CheckpointLag;
 use crate::agreement::downlink::Downlink;
 use crate::agreement::engine::{
-    After, Committed, DecodeContext, Effect, Engine, EngineStatus, Input, JournalKey, Record,
-    Reject, ReplicaRole, SlotStep, StepKind, To, Verifier, ViewStep,
+    After, DecodeContext, Effect, Engine, Input, JournalKey, Record, Reject, SlotStep, StepKind,
+    To, ViewStep,
 };
 use crate::agreement::installation::Installation;
 use crate::agreement::links::Links;
@@ -98,6 +99,9 @@ use crate::agreement::marks::Marks;
 use crate::agreement::requests::RequestQueue;
 use crate::agreement::round_trips::RoundTrips;
 use crate::agreement::successors::Successors;
+use crate::common::commit_proof::verify_proof;
+use crate::common::decision::Committed;
+use crate::common::engine_status::{EngineStatus, ReplicaRole};
 use crate::common::in_flight::Payload;
 use crate::common::membership::{Genesis, Member, Membership};
 use crate::common::roster::{Roster, Stage};
@@ -589,15 +593,6 @@ impl Engine for Raft {
     fn shutdown(&mut self) -> Vec<Record> {
         Vec::new()
     }
-}
-
-/// Reads the proof that the ledger keeps with a decided batch: the term of its entry. It proves nothing to anybody who
-/// does not trust the replica that sent it.
-///
-/// # Errors
-/// When the bytes are no term.
-pub fn verify_proof(proof: &[u8]) -> Result<Term, wire::WireError> {
-    wire::decode(proof, size_of::<u64>())
 }
 
 impl fmt::Display for Raft {

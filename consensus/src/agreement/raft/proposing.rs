@@ -3,9 +3,10 @@
 use super::message::{Entry, Message, change_of};
 use super::rules::bytes;
 use super::{Raft, Role};
-use crate::agreement::engine::{After, Committed, Effect, Reject, To};
+use crate::agreement::engine::{After, Effect, Reject, To};
 use crate::agreement::marks::idle_mark_pause_ms;
 use crate::agreement::requests::{self, Offered, Origin};
+use crate::common::decision::Committed;
 use crate::common::message::{Batch, SignedRequest};
 use crate::common::types::{ReplicaId, Sequence};
 use crate::common::wire;

@@ -9,15 +9,15 @@ use super::following::Following;
 use super::log::Log;
 use super::message::{Entry, Message, Position};
 use super::peers::Peers;
-use super::proposing::CHECKPOINTS_BEHIND_MAX;
-use super::proposing::KEPT_BYTES_MAX;
+use super::proposing::{CHECKPOINTS_BEHIND_MAX, KEPT_BYTES_MAX};
 use super::record::{self, Initial, ReplicaList, TermAndVote};
 use super::{Raft, RaftConfig};
 use crate::agreement::checkpoint_lag::CheckpointLag;
-use crate::agreement::engine::{Effect, JournalKey, Record, Verifier};
+use crate::agreement::engine::{Effect, JournalKey, Record};
 use crate::agreement::installation::Installation;
 use crate::agreement::marks::Marks;
 use crate::agreement::requests::RequestQueue;
+use crate::agreement::verifier::Verifier;
 use crate::common::configuration::Configuration;
 use crate::common::membership::Genesis;
 use crate::common::message::LedgerTip;
@@ -120,7 +120,8 @@ pub(super) fn position_of(tip: &LedgerTip) -> Result<Position, RecoverError> {
     if tip.height == Sequence(0) {
         return Ok(Position::default());
     }
-    let term = super::verify_proof(&tip.proof).map_err(|_| RecoverError::TermLost(tip.height))?;
+    let term = crate::common::commit_proof::verify_proof(&tip.proof)
+        .map_err(|_| RecoverError::TermLost(tip.height))?;
     Ok(Position { term, index: tip.height })
 }
 

@@ -16,9 +16,9 @@
 use super::checked_votes::CheckedVotes;
 use crate::common::epoch_chain::ChainError;
 use crate::common::membership::Membership;
-use crate::common::message::{CheckpointCertificate, kind};
+use crate::common::message::CheckpointCertificate;
 use crate::common::types::{Epoch, ReplicaId, Sequence, View};
-use crate::common::wire;
+use crate::common::{kind, wire};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::{SecretKey, VerifyingKey};
 use conclave_crypto::mistake;

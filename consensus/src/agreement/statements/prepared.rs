@@ -5,9 +5,8 @@ use super::certificate::{
     CertificateError, Keys, Statement, check_signatures, check_signers, keys_of,
 };
 use crate::common::membership::Membership;
-use crate::common::message::kind;
 use crate::common::types::{ReplicaId, Sequence, View};
-use crate::common::wire;
+use crate::common::{kind, wire};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::mistake;
 use conclave_crypto::signature::Signature;

@@ -2,9 +2,9 @@
 
 use super::certificate::{Short, Statement, Vote};
 use super::prepared::PreparedCertificate;
-use crate::common::message::{CheckpointCertificate, kind};
+use crate::common::message::CheckpointCertificate;
 use crate::common::types::{Epoch, ReplicaId, Sequence, View};
-use crate::common::wire;
+use crate::common::{kind, wire};
 use conclave_crypto::digest::{Digest, digest};
 use conclave_crypto::signature::{Signable, Signed};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};

@@ -1,13 +1,13 @@
 //! How one height ends and the next begins, and what is kept of the decided ones.
 
-use super::Tendermint;
 use super::height::Height;
 use super::message::PRECOMMIT;
-use super::record;
+use super::{Tendermint, record};
 use crate::agreement::byzantine::Core;
-use crate::agreement::byzantine::message::{Decided, Vote};
-use crate::agreement::engine::{Committed, Effect};
-use crate::agreement::statements::certificate::CommitCertificate;
+use crate::agreement::byzantine::message::Decided;
+use crate::agreement::engine::Effect;
+use crate::agreement::statements::certificate::{CommitCertificate, Vote};
+use crate::common::decision::Committed;
 use crate::common::message::Batch;
 use crate::common::types::{ReadToken, Sequence};
 use crate::common::wire;

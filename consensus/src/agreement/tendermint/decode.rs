@@ -8,9 +8,8 @@ use super::message::{Message, PRECOMMIT, PREVOTE, PROPOSAL, Polka, Precommit, Pr
 use super::{HEIGHTS_AHEAD, proposer};
 use crate::agreement::byzantine;
 use crate::agreement::byzantine::decode::{Decoder, parse};
-use crate::agreement::byzantine::message::Vote;
 use crate::agreement::engine::{DecodeContext, Reject};
-use crate::agreement::statements::certificate::{CommitCertificate, Statement};
+use crate::agreement::statements::certificate::{CommitCertificate, Statement, Vote};
 use crate::common::types::{ReplicaId, Sequence, View};
 use crate::common::wire;
 use conclave_crypto::mistake;

@@ -3,16 +3,16 @@
 //! A frame is the canonical encoding of [`Message`]: a u32 that names the variant, then its fields.
 //! `docs/internals/tendermint.md` has the table of bytes. In a [`Statement`] the view is the round and the sequence is the height.
 
-use crate::agreement::byzantine::message::{Shared, Vote};
+use crate::agreement::byzantine::message::Shared;
 use crate::agreement::statements::certificate::{
-    CertificateError, CommitCertificate, Statement, keys_of, verify_quorum,
+    CertificateError, CommitCertificate, Statement, Vote, keys_of, verify_quorum,
 };
 use crate::common::in_flight::Payload;
 use crate::common::membership::Membership;
-use crate::common::message::{Batch, CheckpointVote, SignedRequest, kind};
+use crate::common::message::{Batch, CheckpointVote, SignedRequest};
 use crate::common::size::LARGE_BYTES;
 use crate::common::types::{ReplicaId, Sequence, View};
-use crate::common::wire;
+use crate::common::{kind, wire};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::{Signature, Signed};
 use serde::{Deserialize, Serialize};

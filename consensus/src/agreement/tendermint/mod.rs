@@ -52,13 +52,14 @@ use crate::agreement::byzantine::{Core, DUE_ROUNDS_MAX, Due, Search, epoch_end_r
 use crate::agreement::candidacy::TransferRefusal;
 use crate::agreement::checkpoint_lag::CheckpointLag;
 use crate::agreement::engine::{
-    Committed, DecodeContext, Effect, Engine, EngineStatus, HeaderLookup, Input, Record, Reject,
-    ReplicaRole, SlotStep, StepKind, Suspicion,
+    DecodeContext, Effect, Engine, HeaderLookup, Input, Record, Reject, SlotStep, StepKind,
 };
 use crate::agreement::links::Links;
 use crate::agreement::lost_journals::{EchoOrder, EchoRefusal, EchoState};
 use crate::agreement::requests::Pace;
 use crate::agreement::statements::certificate::CommitCertificate;
+use crate::common::decision::Committed;
+use crate::common::engine_status::{EngineStatus, ReplicaRole, Suspicion};
 use crate::common::in_flight::Payload;
 use crate::common::membership::{Member, Membership};
 use crate::common::message::EpochEnd;

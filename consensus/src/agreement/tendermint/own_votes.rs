@@ -6,9 +6,8 @@
 use super::Tendermint;
 use super::message::{Message, OwnVotes, PRECOMMIT, PROPOSAL};
 use crate::agreement::byzantine::Core;
-use crate::agreement::byzantine::message::Vote;
 use crate::agreement::engine::Reject;
-use crate::agreement::statements::certificate::Statement;
+use crate::agreement::statements::certificate::{Statement, Vote};
 use crate::common::types::ReplicaId;
 use conclave_crypto::mistake;
 use conclave_crypto::signature::Signature;

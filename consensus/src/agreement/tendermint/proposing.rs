@@ -6,8 +6,9 @@
 use super::Tendermint;
 use super::message::{Message, PROPOSAL, Proposal};
 use crate::agreement::engine::{Reject, To};
-use crate::agreement::requests::{self, Offered, Origin, slow_link_ms};
+use crate::agreement::requests::{self, Offered, Origin};
 use crate::common::message::{Batch, Change, SignedRequest};
+use crate::common::size::slow_link_ms;
 use crate::common::types::{ReplicaId, Sequence, View};
 use conclave_crypto::{mistake, reached};
 use std::sync::Arc;

@@ -3,10 +3,9 @@
 use super::message::{Message, PRECOMMIT, PREVOTE, PROPOSAL, Polka, Precommit, Proposal};
 use super::{HEIGHTS_AHEAD, Tendermint, proposer};
 use crate::agreement::byzantine::accusing::two_votes;
-use crate::agreement::byzantine::message::Vote;
 use crate::agreement::byzantine::{BODIES_AHEAD, Core};
 use crate::agreement::engine::{Reject, To};
-use crate::agreement::statements::certificate::{CommitCertificate, Statement};
+use crate::agreement::statements::certificate::{CommitCertificate, Statement, Vote};
 use crate::common::types::ReplicaId;
 use conclave_crypto::signature::Signature;
 use conclave_crypto::{mistake, reached};

@@ -4,8 +4,7 @@
 //! votes in a million rounds takes no more memory than a correct one.
 
 use super::message::{PRECOMMIT, PREVOTE, PROPOSAL};
-use crate::agreement::byzantine::message::Vote;
-use crate::agreement::statements::certificate::Statement;
+use crate::agreement::statements::certificate::{Statement, Vote};
 use crate::common::types::{ReplicaId, View};
 use conclave_crypto::mistake;
 use conclave_crypto::signature::Signature;

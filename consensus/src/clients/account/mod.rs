@@ -21,15 +21,15 @@ mod tests;
 
 pub use outline::quoted;
 
+use crate::common::applications::{self, EventId, EventRecord, Failure, Kind};
+use crate::common::kv;
+use crate::common::kv::call::{self, Implied, OpResult, Response, TxnResult};
+use crate::common::kv::lease_vote::Vote;
 use crate::common::message::RequestBody;
 use crate::common::outcome::{Outcome, Refusal};
 use crate::common::types::{RequestNumber, Sequence, SessionId};
 use crate::common::wire;
-use crate::execution::applications::{self, EventId, EventRecord, Failure, Kind};
 use crate::execution::governance::{self, extended};
-use crate::execution::kv::call::{self, OpResult, Response, TxnResult};
-use crate::execution::kv::{self, Implied};
-use crate::execution::leases::Vote;
 use serde::Serialize;
 use serde_bytes::{ByteBuf, Bytes};
 use serde_json::value::RawValue;

@@ -1,13 +1,12 @@
 use super::*;
-use crate::common::types::ReplicaId;
-use crate::common::types::{ClientId, Timestamp};
-use crate::execution::applications::Write;
-use crate::execution::governance::{Denial, Deployment, Deployments, Motion};
-use crate::execution::kv::call::{
+use crate::common::applications::Write;
+use crate::common::kv::call::{
     Call, Entry, KeyRange, LeaseCall, LeaseId, OpResult, Put, Range, RangeResult, Response,
     Revision, Txn,
 };
-use crate::execution::kv::{Operation, OperationResult, Transaction};
+use crate::common::kv::{Operation, OperationResult, Transaction};
+use crate::common::types::{ClientId, ReplicaId, Timestamp};
+use crate::execution::governance::{Denial, Deployment, Deployments, Motion};
 use conclave_crypto::digest::Digest;
 use data_encoding::HEXLOWER;
 use serde_json::Value;

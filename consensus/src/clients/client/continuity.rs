@@ -11,9 +11,9 @@
 //! The replies to ordered requests bring landmarks along. A client that only reads or watches has to ask for them.
 
 use crate::clients::frames::browse_wire::{Frame, Query, Reply, Unavailable};
+use crate::common::kv::call::Revision;
 use crate::common::message::BlockHeader;
 use crate::common::types::{ReplicaId, Sequence};
-use crate::execution::kv::call::Revision;
 use conclave_crypto::digest::Digest;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeFrom;

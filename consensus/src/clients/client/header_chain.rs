@@ -3,9 +3,9 @@
 use crate::clients::frames::browse_wire::{HEADERS_PER_PAGE, Query};
 use crate::common::message::BlockHeader;
 use crate::common::proven_header::ProvenHeader;
+use crate::common::state_proof::ProvenState;
 use crate::common::types::Sequence;
 use crate::execution::anchors::Anchor;
-use crate::execution::state_proof::ProvenState;
 
 /// Consecutive proven headers, which end at an anchor or a checkpoint.
 ///

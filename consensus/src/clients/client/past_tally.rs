@@ -5,7 +5,7 @@
 //! than another one is taken only once 2f+1 replicas have replied, or no further reply will come.
 
 use crate::common::membership::Member;
-use crate::execution::past::{Page, Selection};
+use crate::common::past::{Page, Selection};
 use conclave_crypto::mistake;
 
 /// The replies to one query for a page.
@@ -85,9 +85,9 @@ impl<'a> PastTally<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::common::kv::call::{KeyRange, PutLease};
+    use crate::common::past::{Change, Cursor, Place};
     use crate::common::types::{ReplicaId, Sequence};
-    use crate::execution::kv::call::{KeyRange, PutLease};
-    use crate::execution::past::{Change, Cursor, Place};
     use conclave_crypto::SecretKey;
 
     /// A page such as `ab|c`, which has the keys a and b, and whose rest begins at c.

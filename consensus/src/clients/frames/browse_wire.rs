@@ -8,10 +8,9 @@
 
 use crate::agreement::evidence::Accusation;
 use crate::common::message::{BlockHeader, EpochEnd, SignedRequest, result_leaf};
-use crate::common::types::{ClientId, Epoch, Sequence};
+use crate::common::state_proof::{RowName, StateProof};
+use crate::common::types::{ClientId, Epoch, RequestPosition, Sequence};
 use crate::common::wire::{self, WireError};
-use crate::execution::sessions::RequestPosition;
-use crate::execution::state_proof::{RowName, StateProof};
 use conclave_crypto::merkle::MerklePath;
 use conclave_crypto::signature::Signature;
 use serde::de::DeserializeOwned;

@@ -5,9 +5,9 @@
 //!
 //! The encoding of these frames never changes. A frame of [`StatusDetails`] goes before each [`NodeFrame::Status`].
 
-use crate::agreement::engine::EngineStatus;
 use crate::agreement::evidence::Accusation;
 use crate::common::dispute::Dispute;
+use crate::common::engine_status::EngineStatus;
 use crate::common::message::{BlockReplies, Checkpoint, EpochEnd, SignedRequest};
 use crate::common::roster::Learner;
 use crate::common::types::{ReplicaId, Sequence, SessionId, Timestamp};
@@ -17,9 +17,6 @@ use conclave_crypto::keys::PublicKey;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-
-// These paths were released, and stay for programs outside the workspace.
-pub use crate::common::outcome::{Outcome, Refusal};
 
 /// A frame from a client to a replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -164,9 +161,9 @@ pub struct StatusDetails {
     /// The dispute about its ledger, while that lasts.
     pub dispute: Option<Dispute>,
     /// The versions of applications that its program can run.
-    pub applications: Vec<crate::execution::applications::Version>,
+    pub applications: Vec<crate::common::applications::Version>,
     /// The digests of those versions that name their source.
-    pub builds: Vec<crate::execution::applications::Build>,
+    pub builds: Vec<crate::common::applications::Build>,
     /// The first block from which its ledger has no gap.
     pub first_block: Option<Sequence>,
     /// The view changes, or failed rounds, of the last minute.

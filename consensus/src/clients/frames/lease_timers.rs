@@ -8,10 +8,10 @@
 //! | 9, 8  | the tag of leases, the id   |                                                      |
 //! | 1, 8  |                             | whether the lease exists; if so, the milliseconds left |
 
+use crate::common::kv::call::LeaseId;
 use crate::common::outcome::State;
 use crate::common::types::{ReplicaId, Sequence};
 use crate::common::{tagged, wire};
-use crate::execution::kv::call::LeaseId;
 use std::collections::BTreeMap;
 
 /// The replies to one question about a lease's timer.

@@ -10,11 +10,11 @@
 
 use crate::clients::frames::read_batch::ReadResult;
 use crate::clients::frames::read_wire::{Consistency, Question};
+use crate::common::kv::HasEntries;
+use crate::common::kv::call::{Bounds, Entry, KeyRange, Range, Revision};
 use crate::common::tagged::{self, PAGES};
 use crate::common::types::Sequence;
 use crate::common::wire::{self, FRAME_BYTES_MAX};
-use crate::execution::kv::HasEntries;
-use crate::execution::kv::call::{Bounds, Entry, KeyRange, Range, Revision};
 use conclave_crypto::digest::Digest;
 use serde::{Deserialize, Serialize};
 

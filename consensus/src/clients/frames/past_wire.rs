@@ -6,9 +6,9 @@
 //! Nothing proves that a page lacks no change, so a client takes only what f+1 replicas state alike.
 
 use super::browse_wire::{Frame, Unavailable};
+use crate::common::past::{Page, Selection};
 use crate::common::types::{Sequence, Timestamp};
 use crate::common::wire::{self, WireError};
-use crate::execution::past::{Page, Selection};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 

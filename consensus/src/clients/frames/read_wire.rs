@@ -7,8 +7,7 @@ use crate::common::wire::{self, WireError};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-// These paths were released, and stay for programs outside the workspace.
-pub use crate::common::outcome::{Found, State};
+use crate::common::outcome::Found;
 
 /// The consistency that a read asks for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

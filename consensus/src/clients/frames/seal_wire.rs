@@ -11,7 +11,6 @@
 use crate::common::types::{Epoch, Sequence};
 use crate::common::wire::{self, CONTROL_BYTES_MAX, WireError};
 use crate::execution::governance::InForce;
-use crate::execution::registry::Registry;
 use conclave_crypto::digest::Digest;
 use std::sync::Arc;
 
@@ -23,7 +22,6 @@ const FIXED_BYTES: usize = 80;
 
 /// A replica's statement of what its disk holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct SealAnnouncement {
     /// The epoch that its ledger has reached.
     pub epoch: Epoch,
@@ -38,18 +36,6 @@ pub struct SealAnnouncement {
 }
 
 impl SealAnnouncement {
-    /// The announcement of a ledger with this registry.
-    #[must_use]
-    pub fn of(registry: &Registry) -> Self {
-        Self {
-            epoch: registry.membership().epoch,
-            members: registry.membership_digest(),
-            changed: registry.seals().changed,
-            seals: registry.seals_digest(),
-            in_force: Some(Arc::new(registry.in_force())),
-        }
-    }
-
     /// A value that grows from each announcement of a correct replica to its next one.
     #[must_use]
     pub fn order(&self) -> (Epoch, Sequence, u64) {

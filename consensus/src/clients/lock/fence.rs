@@ -5,9 +5,9 @@ use conclave_crypto::mistake;
 use super::TokenFile;
 use super::proven_call::ProvenCall;
 use crate::clients::receipt::{AnyReceipt, Receipt, ReceiptError, VerifiedReceipt};
+use crate::common::kv::call::{Entry, Revision};
 use crate::common::membership::Genesis;
 use crate::common::types::{ClientId, Sequence};
-use crate::execution::kv::call::{Entry, Revision};
 
 /// Guards a resource against former holders of a lock: it admits a token only if it has seen no higher one.
 ///

@@ -3,15 +3,15 @@
 use super::*;
 use crate::clients::receipt::{Receipt, ReceiptError};
 use crate::common::epoch_chain::EpochLink;
+use crate::common::kv::Relation;
+use crate::common::kv::call::{Compare, Delete, LeaseCall, Target};
 use crate::common::membership::membership_change_digest;
-use crate::common::message::{BlockHeader, SignedRequest};
+use crate::common::message::{BlockHeader, SignedRequest, results_tree};
 use crate::common::proven_header::fixture::{ROOT, attestation, certificate};
 use crate::common::types::{ReplicaId, Sequence};
 use crate::common::version::ClusterVersion;
 use crate::execution::executor::fixture::{ADMIN, READER, WRITER, genesis, key};
 use crate::execution::executor::switched::Store;
-use crate::execution::kv::call::{Compare, Delete, LeaseCall, Relation, Target};
-use crate::execution::ledger::results_tree;
 
 /// A lock within the prefix of [`WRITER`].
 const NAME: &[u8] = b"w/jobs";

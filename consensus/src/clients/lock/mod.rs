@@ -20,9 +20,10 @@ use conclave_crypto::keys::SecretKey;
 
 use self::proven_call::ProvenCall;
 use crate::clients::receipt::{Receipt, VerifiedReceipt};
-use crate::execution::kv::call::{
+use crate::common::kv::Relation;
+use crate::common::kv::call::{
     Bounds, Call, Compare, Delete, Entry, KeyRange, LeaseId, Op, OpResult, Put, PutLease, Range,
-    Relation, Response, Revision, SortBy, Target, Txn,
+    Response, Revision, SortBy, Target, Txn,
 };
 
 pub use crate::clients::receipt::token_file::TokenFile;

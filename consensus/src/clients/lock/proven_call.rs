@@ -2,12 +2,12 @@
 
 use super::{evidence, first_entry};
 use crate::clients::receipt::{Receipt, VerifiedReceipt};
+use crate::common::kv::call::{Call, Entry, Implied, Op, OpResult, Reply, Response, Revision};
+use crate::common::kv::stamp;
 use crate::common::message::RequestBody;
 use crate::common::outcome::Outcome;
 use crate::common::types::Sequence;
 use crate::common::wire;
-use crate::execution::kv::call::{Call, Entry, Op, OpResult, Reply, Response, Revision};
-use crate::execution::kv::{Implied, stamp};
 use conclave_crypto::mistake;
 
 /// An operation on keys that ran, with its result.
@@ -16,7 +16,7 @@ pub(super) struct ProvenCall {
     result: OpResult,
     /// The revision of the store after it.
     revision: Revision,
-    /// The height in its [`stamp`]. A claim's call has one if, and only if, it ran in cluster version 3 or later.
+    /// The height in its [`stamp`](crate::execution::kv::stamp). A claim's call has one if, and only if, it ran in cluster version 3 or later.
     pub(super) stamp: Option<Sequence>,
 }
 

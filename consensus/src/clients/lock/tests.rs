@@ -2,10 +2,10 @@
 
 use super::*;
 use crate::clients::receipt::VerifiedReceipt;
+use crate::common::kv::call::{PutResult, Reply, TxnResult};
 use crate::common::message::{Request, RequestBody};
 use crate::common::outcome::Outcome;
 use crate::common::types::{Epoch, RequestNumber, Sequence, SessionId, Timestamp};
-use crate::execution::kv::call::{PutResult, Reply, TxnResult};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
 

@@ -2,7 +2,7 @@
 //! compares them, so they must not change.
 
 use super::reading::shown;
-use crate::execution::applications::{Answer, Kind, Request, Write};
+use crate::common::applications::{Answer, Kind, Request, Write};
 
 /// Characters shown of a request's or a reply's JSON.
 const JSON_SHOWN_MAX: usize = 1024;
@@ -59,7 +59,7 @@ fn shown_json(json: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::execution::applications::Failure;
+    use crate::common::applications::Failure;
 
     fn request(kind: Kind, json: &str) -> String {
         asked(&Request { kind, application: "bank", json }.encode()).unwrap()

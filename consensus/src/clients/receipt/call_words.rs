@@ -2,11 +2,11 @@
 //! compares them, so they must not change.
 
 use super::reading::shown;
-use crate::execution::kv::call::{
+use crate::common::kv::call::{
     Call, CallError, Compare, KeyRange, LeaseCall, LeaseId, LeaseResponse, Op, OpResult, Put,
     PutLease, Renewal, Reply, Response, Target,
 };
-use crate::execution::leases::Vote;
+use crate::common::kv::lease_vote::Vote;
 
 /// The call or the vote on leases in these operations; `None` if they are neither.
 #[must_use]

@@ -10,9 +10,10 @@
 
 use super::json::{Outline, embedded, hex_bytes, parse, pretty, with_lines_of};
 use super::{AnyReceipt, Facts, ProofFault, ReceiptError};
+use crate::common::key_changes::{KeyChange, changes_of};
+use crate::common::kv::{HasValues as _, Transaction};
 use crate::common::membership::Genesis;
 use crate::common::wire;
-use crate::execution::kv::{HasValues as _, KeyChange, Transaction, changes_of};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::envelope::{Envelope, Opening};
 use conclave_crypto::mistake;

@@ -3,8 +3,8 @@
 use crate::common::epoch_chain::ChainError;
 use crate::common::message::RequestError;
 use crate::common::proven_header::AttestationError;
+use crate::common::state_trie::ProofError;
 use crate::common::types::{Epoch, ReplicaId, Sequence};
-use crate::execution::state_trie::ProofError;
 use conclave_crypto::digest::Digest;
 
 /// Why a receipt is refused.

@@ -1,13 +1,13 @@
 //! The facts that receipts prove.
 
 use super::VerifiedReceipt;
+use crate::common::kv::KeyValue;
 use crate::common::membership::{ClientEntry, Genesis, Member, Role};
 use crate::common::message::RequestBody;
 use crate::common::outcome::{Outcome, Refusal};
 use crate::common::proven_header::ProvenHeader;
 use crate::common::rules::Rules;
 use crate::execution::governance::{DeployRun, Operation};
-use crate::execution::kv::KeyValue;
 
 /// The facts that a receipt of any version proves.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -33,6 +33,7 @@ mod input_disclosure;
 mod json;
 mod number;
 mod pin;
+mod proof;
 mod reading;
 mod state_json;
 #[cfg(test)]
@@ -48,17 +49,17 @@ pub use endorsed::EndorsedReceipt;
 pub use error::{ProofFault, ReceiptError};
 pub use facts::{Facts, RequestFacts, ValueFacts, fits_client};
 pub use input_disclosure::InputDisclosure;
+pub use proof::{Proof, ProvenBlock};
 pub use value::ValueProof;
 
-use crate::clients::client::client_session::Proof;
 use crate::common::epoch_chain::{ChainError, EpochChain, EpochLink};
 use crate::common::membership::{Genesis, Member};
 use crate::common::message::{BlockHeader, Request, RequestError, SignedRequest, result_leaf};
 use crate::common::outcome::Outcome;
 use crate::common::proven_header::{ProvenHeader, Signers};
+use crate::common::transfer_target::TransferTarget;
 use crate::common::types::{Epoch, ReplicaId, Sequence, Timestamp};
 use crate::common::wire;
-use crate::execution::staging::TransferTarget;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::VerifyingKey;
 use conclave_crypto::merkle::MerklePath;

@@ -6,11 +6,10 @@
 //! compiler that built its writer, so in a receipt that is read, each such character may be shown or written as a number.
 
 use super::{Receipt, ValueProof, application_words, call_words};
+use crate::common::kv::{Answer, Operation, OperationResult, Row, Transaction, call};
 use crate::common::outcome::Outcome;
-use crate::common::{tagged, wire};
-use crate::execution::applications;
+use crate::common::{applications, tagged, wire};
 use crate::execution::governance::{self, Reply};
-use crate::execution::kv::{Answer, Operation, OperationResult, Row, Transaction, call};
 use serde::{Deserialize, Serialize};
 use std::ops::RangeInclusive;
 

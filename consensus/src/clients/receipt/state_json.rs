@@ -12,9 +12,9 @@ use super::json::{FOURTH_FORMAT, Text, check_canonical, hex_bytes, parse, pretty
 use super::reading::Reading;
 use super::{CertifiedReceipt, HEADERS_MAX, ReceiptError, RowKind, ValueProof};
 use crate::common::epoch_chain::EpochLink;
+use crate::common::state_proof::RowProof;
+use crate::common::transfer_target::TransferTarget;
 use crate::common::wire;
-use crate::execution::staging::TransferTarget;
-use crate::execution::state_proof::RowProof;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

@@ -1,13 +1,13 @@
 //! Receipts that hold, and every way of tampering with one.
 
+use super::proof::ProvenBlock;
 use super::*;
-use crate::clients::client::client_session::ProvenBlock;
+use crate::common::kv::{Answer, OperationResult, Transaction};
 use crate::common::membership::{Limits, Membership, membership_change_digest};
 use crate::common::message::{
     Attestation, Checkpoint, CheckpointCertificate, CheckpointVote, RequestBody,
 };
 use crate::common::types::{RequestNumber, SessionId};
-use crate::execution::kv::{Answer, OperationResult, Transaction};
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::merkle::MerkleTree;
 use conclave_crypto::signature::Signed;
@@ -467,8 +467,8 @@ fn a_receipt_of_governance_has_version_2_and_says_what_was_decided() {
 
 #[test]
 fn a_receipt_of_a_call_has_version_2_unless_an_earlier_release_took_it_for_a_transaction() {
+    use crate::common::kv::call::{Call, OpResult, Put, PutResult, Reply, Response, Revision};
     use crate::common::outcome::Refusal;
-    use crate::execution::kv::call::{Call, OpResult, Put, PutResult, Reply, Response, Revision};
     use serde_json::{Value, json};
     let (seeds, call) = ([1, 2, 3, 4], Call::from(Put::new("colour", "red")).encode());
     let text = |answer| {

@@ -3,10 +3,10 @@
 use super::pin::Excerpt;
 use super::{ProofFault, ReceiptError, ValueFacts, certify, members_up_to};
 use crate::common::epoch_chain::{EpochChain, EpochLink};
+use crate::common::kv::{KeyValue, Row};
 use crate::common::membership::Genesis;
-use crate::execution::kv::{KeyValue, Row};
-use crate::execution::staging::TransferTarget;
-use crate::execution::state_proof::{ProvenState, RowName, RowProof};
+use crate::common::state_proof::{ProvenState, RowName, RowProof};
+use crate::common::transfer_target::TransferTarget;
 
 /// A key's row, and what proves it.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,9 +2,9 @@
 
 use super::inputs::{OPENED, envelopes_in, has_opened};
 use super::{Cause, Keyring, SealError};
+use crate::common::kv::call::KeyRange;
+use crate::common::kv::{Examined, HasValues};
 use crate::execution::governance::seals::{Generation, Seal};
-use crate::execution::kv::call::KeyRange;
-use crate::execution::kv::{Examined, HasValues};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::envelope::Envelope;
 use conclave_crypto::mistake;

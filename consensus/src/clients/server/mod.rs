@@ -6,4 +6,5 @@
 pub mod browse_server;
 pub mod page_server;
 pub mod past_server;
+pub mod read_parts;
 pub mod reads;

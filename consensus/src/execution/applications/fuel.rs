@@ -9,11 +9,11 @@
 //! | `d`, an organization's name | a height, and its debt after that block   |
 
 use crate::common::rules::Rules;
+use crate::common::table::{StorageError, Table};
 use crate::common::types::Sequence;
 use crate::common::wire;
 use crate::execution::ledger::parse;
 use crate::execution::state_machine::StateView;
-use crate::execution::storage::{StorageError, Table};
 use conclave_application::fuel::CALL_MAX;
 use conclave_crypto::mistake;
 use std::collections::BTreeMap;

@@ -2,13 +2,12 @@
 //!
 //! The check comes before the store sees the request, and covers every branch, whichever would run.
 
-use crate::common::authorize;
+use crate::common::kv::call::{Call, Op, Reply};
+use crate::common::kv::{Answer, Operation, Transaction};
 use crate::common::membership::ClientEntry;
 use crate::common::outcome::Refusal;
-use crate::common::wire;
+use crate::common::{authorize, wire};
 use crate::execution::governance::ClosedPrefixes;
-use crate::execution::kv::call::{Call, Op, Reply};
-use crate::execution::kv::{Answer, Operation, Transaction};
 use conclave_crypto::{mistake, reached};
 
 /// The result that refuses these operations, if they could write under the prefix of an application.

@@ -9,13 +9,13 @@
 //! | `j`                   | the numbers of the oldest entry of the queue, and of the next  |
 //! | `j`, a number (BE)    | an entry of the queue: the time of a call, and its key's id    |
 
-use super::{Failure, Request};
-use crate::common::types::Timestamp;
+use crate::common::applications::{Failure, Request};
+use crate::common::table::{StorageError, Table};
+use crate::common::types::{RequestPosition, Timestamp};
 use crate::common::wire;
 use crate::execution::ledger::parse;
-use crate::execution::sessions::RequestPosition;
 use crate::execution::state_machine::StateView;
-use crate::execution::storage::{StorageError, Table, TableReader};
+use crate::execution::storage::TableReader;
 use conclave_crypto::digest::{Digest, digest};
 use conclave_crypto::mistake;
 use serde::de::DeserializeOwned;

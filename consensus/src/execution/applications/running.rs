@@ -1,20 +1,20 @@
 //! Running an application's code on the rows under its prefix.
 
-use super::events::{self, Origin};
-use super::{Activity, Answer, Failure, Running, Write};
+use super::emitting::{self, Origin};
+use super::{Activity, Running};
+use crate::common::applications::{Answer, Failure, Write};
 use crate::common::configuration::Configuration;
+use crate::common::kv::{Row, prefix_end};
 use crate::common::membership::{ClientEntry, Role};
-use crate::common::types::{ClientId, Timestamp};
+use crate::common::table::{StorageError, Table};
+use crate::common::types::{ClientId, RequestPosition, Timestamp};
 use crate::execution::governance::{EventPrefixes, Governance};
-use crate::execution::kv::{Row, Writer, prefix_end};
-use crate::execution::sessions::RequestPosition;
+use crate::execution::kv::Writer;
 use crate::execution::state_machine::StateView;
-use crate::execution::storage::{StorageError, Table, TableReader};
-use conclave_application::host::{
-    Code, Environment, Fault, Function, Invocation, Report, Rows, Visitor,
-};
+use crate::execution::storage::TableReader;
+use conclave_application::host::{Code, Environment, Function, Invocation, Report, Rows, Visitor};
 use conclave_application::{Caller, Refused, fuel};
-use conclave_crypto::{mistake, reached};
+use conclave_crypto::mistake;
 use conclave_module::Module;
 use std::cell::{Cell, OnceCell};
 use std::ops::ControlFlow;
@@ -154,7 +154,7 @@ impl Site<'_> {
             let origin = Origin { position: self.position, time: self.timestamp, caller };
             let prefix = EventPrefixes::beside(self.prefix);
             changed =
-                events::write(&mut writer, &prefix, &origin, (report.forgotten, report.events))?;
+                emitting::write(&mut writer, &prefix, &origin, (report.forgotten, report.events))?;
         }
         for (key, value) in report.run.writes {
             let key = self.key(&key);
@@ -270,22 +270,5 @@ pub(crate) fn interpreter_failed(application: &str, error: &dyn std::error::Erro
         operation: "execution",
         location: format!("the module of {application}"),
         reason: error.to_string(),
-    }
-}
-
-impl From<Fault> for Failure {
-    fn from(fault: Fault) -> Self {
-        match fault {
-            Fault::Refused(refused) => Failure::Refused(refused.reason().to_owned()),
-            Fault::Malformed => Failure::Malformed,
-            Fault::Panicked => {
-                reached!("an application panics");
-                Failure::Panicked
-            }
-            Fault::OutOfFuel => {
-                reached!("an application runs out of fuel");
-                Failure::OutOfFuel
-            }
-        }
     }
 }

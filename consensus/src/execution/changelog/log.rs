@@ -1,12 +1,13 @@
 //! Appending blocks to the changelog, and dropping the oldest.
 
 use super::{BlockChanges, Header, Recording, Size, changes_key, find_header, replaced_key};
+use crate::common::kv::call::Revision;
 use crate::common::message::Batch;
+use crate::common::table::{StorageError, Table};
 use crate::common::types::Sequence;
 use crate::common::wire;
 use crate::execution::kv::Revisions;
-use crate::execution::kv::call::Revision;
-use crate::execution::storage::{Durability, Storage, StorageError, Table, WriteBatch};
+use crate::execution::storage::{Durability, Storage, WriteBatch};
 use conclave_crypto::mistake;
 use std::sync::Arc;
 

@@ -28,11 +28,12 @@ pub use reading::{BlockChanges, ReadError, next, oldest};
 pub use recording::{Change, Recording};
 pub(crate) use recording::{Previous, Value, Written};
 
+use crate::common::kv::call::Revision;
+use crate::common::table::{StorageError, Table};
 use crate::common::types::Sequence;
 use crate::common::wire;
-use crate::execution::kv::call::Revision;
 use crate::execution::ledger;
-use crate::execution::storage::{StorageError, Table, TableReader};
+use crate::execution::storage::TableReader;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::ops::ControlFlow;

@@ -2,12 +2,14 @@
 
 use super::recording::{Change, Previous, Span, Value, Written};
 use super::{Header, find, find_header, replaced_key, take};
+use crate::common::kv::Row;
+use crate::common::kv::call::{Entry, Event, Revision};
 use crate::common::message::Batch;
+use crate::common::table::{StorageError, Table};
 use crate::common::types::Sequence;
-use crate::execution::kv::call::{Entry, Event, Revision};
-use crate::execution::kv::{Revisions, Row};
+use crate::execution::kv::Revisions;
 use crate::execution::ledger::{self, height_key};
-use crate::execution::storage::{StorageError, Table, TableReader};
+use crate::execution::storage::TableReader;
 use std::sync::{Arc, OnceLock};
 
 /// Why changes cannot be read.

@@ -1,6 +1,6 @@
 //! The changes of a request or a block, as they gather during execution.
 
-use crate::execution::kv::call::{EventKind, LeaseId, Position, Revision};
+use crate::common::kv::call::{EventKind, LeaseId, Position, Revision};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

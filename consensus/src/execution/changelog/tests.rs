@@ -1,12 +1,13 @@
 use super::{BlockChanges, ReadError, next, oldest};
+use crate::common::kv::call::{
+    Call, Compare, Delete, Event, EventKind, KeyRange, Put, Revision, Target, Txn,
+};
+use crate::common::kv::{Operation, Relation, Transaction};
+use crate::common::table::Table;
 use crate::common::types::Sequence;
 use crate::execution::executor::fixture::{ADMIN, certify, checkpoint, install};
 use crate::execution::executor::switched::Store;
-use crate::execution::kv::call::{
-    Call, Compare, Delete, Event, EventKind, KeyRange, Put, Relation, Revision, Target, Txn,
-};
-use crate::execution::kv::{Operation, Transaction};
-use crate::execution::storage::{Table, TableReader};
+use crate::execution::storage::TableReader;
 
 fn events(store: &Store, block: &BlockChanges) -> Vec<Event> {
     let event = |change| block.event(&*store.storage, change, true).unwrap();

@@ -3,15 +3,14 @@
 use super::Executor;
 use super::deploying::Sent;
 use super::store_motions::has_had_recovery;
+use crate::common::applications::{Advice, DryRun, Failure, Inquiry, Kind, Request};
 use crate::common::authorize::Sender;
-use crate::common::types::{ClientId, Timestamp};
-use crate::execution::applications::{
-    Advice, DryRun, Failure, Inquiry, KeyedCall, Kind, Program, Request, caller,
-};
+use crate::common::table::StorageError;
+use crate::common::types::{ClientId, RequestPosition, Timestamp};
+use crate::execution::applications::{KeyedCall, Program, caller};
 use crate::execution::governance::{Deploy, SETUP_BYTES_MAX};
-use crate::execution::sessions::RequestPosition;
 use crate::execution::state_machine::StateMachine;
-use crate::execution::storage::{Storage, StorageError};
+use crate::execution::storage::Storage;
 use conclave_application::host::{Function, Invocation, Report, Rows};
 use conclave_application::{Forms, Input};
 use conclave_crypto::mistake;

@@ -2,12 +2,13 @@
 
 use super::Executor;
 use crate::common::message::BlockHeader;
+use crate::common::table::{StorageError, Table};
 use crate::common::wire;
 use crate::execution::anchors::{self, Anchor, INTERVAL, LOWEST_KEY, SUBMITTED_MAX};
 use crate::execution::governance::{Denial, Reply};
 use crate::execution::ledger::parse;
 use crate::execution::state_machine::{StateMachine, StateView};
-use crate::execution::storage::{Storage, StorageError, Table};
+use crate::execution::storage::Storage;
 use conclave_crypto::mistake;
 
 impl<S: Storage, M: StateMachine> Executor<S, M> {

@@ -1,6 +1,6 @@
 //! The bytes that the answers of one block share.
 
-use super::BLOCK_ANSWER_BYTES_MAX;
+use crate::common::kv::limits::BLOCK_ANSWER_BYTES_MAX;
 use std::collections::BTreeMap;
 
 /// The most that the clients of one organization take, from cluster version 3 on. The rest is more than the largest

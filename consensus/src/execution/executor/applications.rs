@@ -3,17 +3,16 @@
 use super::Executor;
 use super::deploying::Sent;
 use super::leases::LeaseChanges;
-use crate::common::types::{ClientId, Timestamp};
-use crate::execution::applications::{
-    Activity, Answer, BlockFuel, Build, Failure, KeyedCall, Kind, Program, Request, Site, Version,
-    caller,
-};
-use crate::execution::kv::ANSWER_BYTES_MAX;
+use crate::common::applications::{Answer, Build, Failure, Kind, Request, Version};
+use crate::common::kv::limits::ANSWER_BYTES_MAX;
+use crate::common::table::StorageError;
+use crate::common::types::{ClientId, RequestPosition, Timestamp};
+use crate::execution::applications::{Activity, BlockFuel, KeyedCall, Program, Site, caller};
 use crate::execution::overlay::BlockView;
 use crate::execution::registry::Registry;
-use crate::execution::sessions::{RequestPosition, SessionTable};
+use crate::execution::sessions::SessionTable;
 use crate::execution::state_machine::{Context, StateMachine};
-use crate::execution::storage::{Storage, StorageError, TableReader};
+use crate::execution::storage::{Storage, TableReader};
 use conclave_application::Applications;
 use conclave_application::host::Invocation;
 use conclave_crypto::{mistake, reached};

@@ -3,8 +3,8 @@
 //! Another build counts as a missing version, so the replica halts before it can compute other blocks than its peers.
 
 use super::Executor;
+use crate::common::applications::{Build, Version};
 use crate::common::types::Sequence;
-use crate::execution::applications::{Build, Version};
 use crate::execution::state_machine::StateMachine;
 use crate::execution::storage::Storage;
 use conclave_crypto::digest::Digest;

@@ -2,16 +2,16 @@
 //! keeps the changelog.
 
 use super::Executor;
+use crate::common::kv::call::Call;
 use crate::common::message::{Batch, Change};
-use crate::common::types::Sequence;
+use crate::common::table::StorageError;
+use crate::common::types::{RequestPosition, Sequence};
 use crate::execution::applications::refusal_of_trespass;
 use crate::execution::changelog::BlockChanges;
-use crate::execution::kv::call::Call;
 use crate::execution::kv::{BlockBudget, CallContext, Revisions, execute_call};
 use crate::execution::overlay::BlockView;
-use crate::execution::sessions::RequestPosition;
 use crate::execution::state_machine::{Context, StateMachine};
-use crate::execution::storage::{Storage, StorageError, WriteBatch};
+use crate::execution::storage::{Storage, WriteBatch};
 use std::sync::Arc;
 
 impl<S: Storage, M: StateMachine> Executor<S, M> {

@@ -2,10 +2,10 @@
 
 use super::fixture::*;
 use super::*;
+use crate::common::kv::Transaction;
 use crate::common::message::Batch;
-use crate::common::types::Epoch;
-use crate::common::types::ReplicaId;
-use crate::execution::kv::{KeyValueStore, Transaction};
+use crate::common::types::{Epoch, ReplicaId};
+use crate::execution::kv::KeyValueStore;
 use crate::execution::memory_storage::MemoryStorage;
 use crate::execution::storage::TableReader as _;
 

@@ -1,14 +1,15 @@
 //! The last vote for a deployment or a configuration, which runs the application's code.
 
 use super::Executor;
-use crate::common::types::{ClientId, Timestamp};
-use crate::execution::applications::{Answer, Failure, Program, Version, interpreter_failed};
+use crate::common::applications::{Answer, Failure, Version};
+use crate::common::table::StorageError;
+use crate::common::types::{ClientId, RequestPosition, Timestamp};
+use crate::execution::applications::{Program, interpreter_failed};
 use crate::execution::governance::extended::Motion;
 use crate::execution::governance::{Deploy, Operation, Reply};
 use crate::execution::overlay::BlockView;
-use crate::execution::sessions::RequestPosition;
 use crate::execution::state_machine::StateMachine;
-use crate::execution::storage::{Storage, StorageError, TableReader};
+use crate::execution::storage::{Storage, TableReader};
 use conclave_application::host::{Function, Invocation};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::{mistake, reached};

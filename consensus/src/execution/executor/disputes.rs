@@ -2,10 +2,11 @@
 
 use super::Executor;
 use crate::common::dispute::Dispute;
+use crate::common::table::{StorageError, Table};
 use crate::common::wire;
 use crate::execution::ledger::META_DISPUTED;
 use crate::execution::state_machine::StateMachine;
-use crate::execution::storage::{Durability, Storage, StorageError, Table, WriteBatch};
+use crate::execution::storage::{Durability, Storage, WriteBatch};
 use conclave_crypto::{mistake, reached};
 
 impl<S: Storage, M: StateMachine> Executor<S, M> {

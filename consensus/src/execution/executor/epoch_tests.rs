@@ -2,12 +2,11 @@
 
 use super::fixture::*;
 use super::*;
-use crate::agreement::engine::Verifier;
+use crate::agreement::verifier::Verifier;
 use crate::clients::server::reads::Reads;
+use crate::common::kv::Transaction;
 use crate::common::message::{Batch, Change, EpochEnd};
-use crate::common::types::Epoch;
-use crate::common::types::ReplicaId;
-use crate::execution::kv::Transaction;
+use crate::common::types::{Epoch, ReplicaId};
 use crate::execution::memory_storage::MemoryStorage;
 use crate::execution::storage::TableReader as _;
 use crate::host::{LedgerHost, LedgerNews, LedgerOutput, LedgerTask};

@@ -2,17 +2,16 @@
 
 use super::{Executor, store_motions};
 use crate::common::authorize::Sender;
+use crate::common::kv::limits::ANSWER_BYTES_MAX;
 use crate::common::message::SignedRequest;
-use crate::common::types::Timestamp;
+use crate::common::table::StorageError;
+use crate::common::types::{RequestPosition, Timestamp};
 use crate::execution::governance;
 use crate::execution::governance::extended::{Denial, Operation, Reply};
-use crate::execution::governance::seals::Generation;
-use crate::execution::kv::ANSWER_BYTES_MAX;
 use crate::execution::overlay::BlockView;
-use crate::execution::registry::Registry;
-use crate::execution::sessions::RequestPosition;
+use crate::execution::registry::{Registry, stored_generation};
 use crate::execution::state_machine::StateMachine;
-use crate::execution::storage::{Storage, StorageError, TableReader};
+use crate::execution::storage::{Storage, TableReader};
 use conclave_crypto::mistake;
 
 impl<S: Storage, M: StateMachine> Executor<S, M> {
@@ -77,7 +76,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         Ok(match read {
             Operation::ListSeals => Reply::Seals(self.registry.seals().clone()),
             Operation::ShowGeneration { prefix, number } => {
-                let found = Generation::load(state, prefix, *number)?.map(Box::new);
+                let found = stored_generation(state, prefix, *number)?.map(Box::new);
                 found.map_or(Reply::Denied(Denial::UnknownGeneration), Reply::Generation)
             }
             Operation::CheckPrefix { prefix, organization } => {

@@ -2,13 +2,15 @@
 //! also keeps its own states at checkpoints, to serve them to other replicas.
 
 use super::Executor;
-use crate::agreement::engine::Committed;
+use crate::common::decision::Committed;
 use crate::common::message::{Checkpoint, CheckpointCertificate};
+use crate::common::table::{StorageError, Table};
+use crate::common::transfer_target::TransferTarget;
 use crate::common::types::Sequence;
 use crate::execution::ledger::{META_CHECKPOINT, META_TRIE_AHEAD, StateAt, read};
-use crate::execution::staging::{FetchNumber, TransferTarget};
+use crate::execution::staging::FetchNumber;
 use crate::execution::state_machine::StateMachine;
-use crate::execution::storage::{Snapshot, Storage, StorageError, Table};
+use crate::execution::storage::{Snapshot, Storage};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

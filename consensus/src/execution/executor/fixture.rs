@@ -1,20 +1,22 @@
 //! A small cluster's genesis and blocks for it, for the tests of this crate.
 
 use super::{Executed, Executor};
-use crate::agreement::engine::{Checkpointed, Committed};
+use crate::common::decision::{Checkpointed, Committed};
+use crate::common::kv::{Answer, Transaction};
 use crate::common::membership::{ClientEntry, Genesis, Limits, Member, Membership, Role};
 use crate::common::message::{
     Batch, Change, Checkpoint, CheckpointCertificate, CheckpointVote, Rejoin, Request, RequestBody,
     SignedRequest,
 };
 use crate::common::outcome::Outcome;
+use crate::common::table::Table;
 use crate::common::types::{Epoch, ReplicaId, RequestNumber, Sequence, SessionId, Timestamp};
 use crate::common::wire;
-use crate::execution::kv::{Answer, KeyValueStore, Transaction};
+use crate::execution::kv::KeyValueStore;
 use crate::execution::ledger::LedgerHandle;
 use crate::execution::memory_storage::MemoryStorage;
 use crate::execution::storage::counting::CountingStorage;
-use crate::execution::storage::{Table, TableReader, WriteBatch};
+use crate::execution::storage::{TableReader, WriteBatch};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::signature::Signed;

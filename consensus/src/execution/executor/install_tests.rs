@@ -1,19 +1,23 @@
 //! Installing a fetched state: with a kill at every write, and over a ledger that has diverged.
 
-use super::fixture::{ADMIN, Ledger, block, genesis, key, open, open_session, run_with_checkpoint};
-use super::fixture::{state, submit};
-use super::{Executor, Replay, StateAt};
+use super::fixture::{
+    ADMIN, Ledger, block, genesis, key, open, open_session, run_with_checkpoint, state, submit,
+};
+use super::{Executor, Replay};
 use crate::clients::frames::browse_wire::{Query, Reply};
 use crate::clients::server::browse_server::BrowseServer;
 use crate::clients::server::reads::Reads;
+use crate::common::kv::{Operation, Transaction};
 use crate::common::membership::Genesis;
 use crate::common::message::{Checkpoint, CheckpointCertificate, CheckpointVote, SignedRequest};
+use crate::common::table::Table;
+use crate::common::transfer_target::TransferTarget;
 use crate::common::types::{Epoch, ReplicaId, Sequence};
-use crate::execution::kv::{KeyValueStore, Operation, Transaction};
+use crate::execution::kv::KeyValueStore;
 use crate::execution::ledger;
+use crate::execution::ledger::StateAt;
 use crate::execution::memory_storage::MemoryStorage;
-use crate::execution::staging::TransferTarget;
-use crate::execution::storage::{Durability, Storage, Table, TableReader, WriteBatch};
+use crate::execution::storage::{Durability, Storage, TableReader, WriteBatch};
 use crate::host::{LedgerHost, LedgerOutput, LedgerTask, TransferTask};
 use crate::state_sync::{StateSync, SyncAction, TransferMessage, serve};
 use conclave_crypto::signature::Signed;
@@ -324,7 +328,7 @@ fn a_wrong_block_below_an_installed_state_counts_as_unproven_until_filling_repla
         matches!(headers.reply, Reply::Headers(it) if it.len() == 5),
         "an anchor may prove them"
     );
-    let from = crate::execution::sessions::RequestPosition { height: Sequence(5), index: 0 };
+    let from = crate::common::types::RequestPosition { height: Sequence(5), index: 0 };
     let block = server.serve(None, &Query::Block { from, limit: 1 }, false).unwrap();
     assert!(matches!(block.reply, Reply::Block { .. }));
     let mut attests = |height| {

@@ -1,14 +1,15 @@
 //! The executor's part in leases: it counts replicas' votes, and tells their timers what a block did.
 
 use super::Executor;
+use crate::common::kv::call::LeaseId;
 use crate::common::message::{RequestKey, SignedRequest};
+use crate::common::table::StorageError;
 use crate::common::types::{ReplicaId, Sequence};
 use crate::execution::kv::BlockBudget;
-use crate::execution::kv::call::LeaseId;
 use crate::execution::leases::{Electorate, Record};
 use crate::execution::overlay::BlockView;
 use crate::execution::state_machine::StateMachine;
-use crate::execution::storage::{Storage, StorageError};
+use crate::execution::storage::Storage;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

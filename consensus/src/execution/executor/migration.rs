@@ -4,12 +4,13 @@
 //! and then makes the migration of each.
 
 use super::{Executor, anchoring};
+use crate::common::table::StorageError;
 use crate::common::types::Sequence;
 use crate::common::version::ClusterVersion;
 use crate::execution::leases;
 use crate::execution::overlay::BlockView;
 use crate::execution::state_machine::StateMachine;
-use crate::execution::storage::{Storage, StorageError};
+use crate::execution::storage::Storage;
 
 impl<S: Storage, M: StateMachine> Executor<S, M> {
     /// Brings the state from the version `before` to the one that the block at this height has put into force. The tip

@@ -50,35 +50,37 @@ pub(crate) mod switched;
 #[cfg(test)]
 mod tests;
 
-use crate::agreement::engine::{Committed, NextEpoch};
-use crate::agreement::marks;
+use crate::common::applications::Version;
 use crate::common::authorize::{self, Sender};
 use crate::common::configuration::Configuration;
+use crate::common::decision::{Committed, HONOURED_AFTER_MS};
 use crate::common::epoch_ends::EpochEnds;
+use crate::common::kv::limits::BLOCK_ANSWER_BYTES_MAX;
 use crate::common::membership::Membership;
 use crate::common::message::{
-    Batch, BlockHeader, BlockReplies, Checkpoint, CheckpointCertificate, LedgerTip, RequestBody,
-    RequestKey, SignedRequest,
+    Batch, BlockHeader, BlockReplies, BlockResult, Checkpoint, CheckpointCertificate, LedgerTip,
+    NextEpoch, RequestBody, RequestKey, SignedRequest, results_tree,
 };
 use crate::common::outcome::{Outcome, Refusal};
-use crate::common::tagged;
-use crate::common::types::{ReplicaId, Sequence, Timestamp};
+use crate::common::table::{StorageError, Table};
+use crate::common::types::{ReplicaId, RequestPosition, Sequence, Timestamp};
 use crate::common::version::Consent;
-use crate::common::wire;
-use crate::execution::applications::{Activity, BlockFuel, Version};
+use crate::common::{tagged, wire};
+use crate::execution::applications::{Activity, BlockFuel};
 use crate::execution::changelog::{BlockChanges, Log};
 use crate::execution::kv::BlockBudgets;
 use crate::execution::leases::Record;
 use crate::execution::ledger::{
-    self, BlockResult, META_CHECKPOINT, META_EPOCH, META_PENDING, META_TIP, PendingCheckpoint,
-    TipRecord, TrieLock, dirty_key, height_key, pending_key, read, results_key,
+    self, META_CHECKPOINT, META_EPOCH, META_PENDING, META_TIP, PendingCheckpoint, TipRecord,
+    TrieLock, dirty_key, height_key, pending_key, read, results_key,
 };
+use crate::execution::ledger::{CheckpointJob, LedgerHandle, Lookup};
 use crate::execution::overlay::{BlockView, Overlay};
 use crate::execution::registry::Registry;
-use crate::execution::sessions::{Admission, RequestPosition, SessionTable};
+use crate::execution::sessions::{Admission, SessionTable};
 use crate::execution::state_machine::{Context, Finished, StateMachine};
 use crate::execution::state_trie::DirtyLeaf;
-use crate::execution::storage::{Snapshot, Storage, StorageError, Table, WriteBatch};
+use crate::execution::storage::{Snapshot, Storage, WriteBatch};
 use answer_budget::AnswerBudget;
 use builds::Builds;
 use conclave_application::Applications;
@@ -92,18 +94,13 @@ use std::cell::OnceCell;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-pub use crate::execution::ledger::{CheckpointJob, LedgerHandle, Lookup, StateAt};
 pub use open::OpenError;
 pub use rebuild::{RebuildError, Rebuilt};
 pub use replay::Replay;
 pub use store_motions::unfinished_recovery;
 
-/// The most bytes that the reads of one block may add to its answers; a transaction that reads more is refused. Answers
-/// are held in memory and stored.
-pub const BLOCK_ANSWER_BYTES_MAX: usize = 64 << 20;
-
 /// A marked batch is a checkpoint if the last checkpoint is at least this much older, milliseconds.
-pub const MARKED_CHECKPOINT_INTERVAL_MS: u64 = marks::HONOURED_AFTER_MS;
+pub const MARKED_CHECKPOINT_INTERVAL_MS: u64 = HONOURED_AFTER_MS;
 
 /// The most ends of epochs that one read of the ledger returns.
 const EPOCH_ENDS_PER_READ: usize = 1024;
@@ -348,7 +345,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         if let Some(parent) = self.anchor_of_tip() {
             anchoring::store_if_due(&mut view, &parent);
         }
-        let tree = ledger::results_tree(&results);
+        let tree = results_tree(&results);
         let header = BlockHeader {
             cluster: self.cluster,
             epoch,

@@ -1,19 +1,20 @@
 //! Reads that are not ordered and run on the state at the tip.
 
+use super::Executor;
 use super::governing::bounded;
-use super::{BLOCK_ANSWER_BYTES_MAX, Executor};
-use crate::common::authorize;
+use crate::common::applications::{Inquiry, Kind, Request};
+use crate::common::kv::Answer;
+use crate::common::kv::call::{Call, CallError, Reply};
+use crate::common::kv::limits::{BLOCK_ANSWER_BYTES_MAX, is_refused_by_full_block};
 use crate::common::outcome::{Found, State};
-use crate::common::types::ClientId;
-use crate::common::wire;
-use crate::execution::applications::{Inquiry, Kind, Request};
+use crate::common::table::StorageError;
+use crate::common::types::{ClientId, RequestPosition};
+use crate::common::{authorize, wire};
 use crate::execution::governance::Operation;
-use crate::execution::kv::call::{Call, CallError, Reply};
-use crate::execution::kv::{Answer, BlockBudget, is_refused_by_full_block};
+use crate::execution::kv::BlockBudget;
 use crate::execution::overlay::BlockView;
-use crate::execution::sessions::RequestPosition;
 use crate::execution::state_machine::{Context, StateMachine};
-use crate::execution::storage::{Storage, StorageError};
+use crate::execution::storage::Storage;
 use conclave_application::Input;
 use conclave_application::fuel::CALL_MAX;
 

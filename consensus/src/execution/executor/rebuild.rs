@@ -7,9 +7,10 @@
 
 use super::replay::COPIED_BYTES;
 use super::{Executed, Replay};
+use crate::common::applications::Version;
 use crate::common::message::{Checkpoint, CheckpointCertificate};
+use crate::common::table::{StorageError, Table};
 use crate::common::types::Sequence;
-use crate::execution::applications::Version;
 use crate::execution::history::deleted_at;
 use crate::execution::ledger::{
     self, META_CHECKPOINT, META_EPOCH, META_FIRST, META_PENDING, META_TIP, META_TRIE_AHEAD,
@@ -17,7 +18,7 @@ use crate::execution::ledger::{
 };
 use crate::execution::own_snapshot::{COPIES, OwnSnapshot};
 use crate::execution::state_machine::StateMachine;
-use crate::execution::storage::{Durability, Storage, StorageError, Table, WriteBatch};
+use crate::execution::storage::{Durability, Storage, WriteBatch};
 use conclave_crypto::mistake;
 use std::ops::ControlFlow;
 

@@ -3,12 +3,14 @@
 use super::fixture::*;
 use super::{RebuildError, Rebuilt, Replay};
 use crate::common::dispute::Dispute;
+use crate::common::kv::Transaction;
+use crate::common::table::Table;
+use crate::common::transfer_target::TransferTarget;
 use crate::common::types::{ReplicaId, Sequence};
-use crate::execution::kv::{KeyValueStore, Transaction};
+use crate::execution::kv::KeyValueStore;
 use crate::execution::ledger::header;
 use crate::execution::memory_storage::MemoryStorage;
-use crate::execution::staging::TransferTarget;
-use crate::execution::storage::{Durability, Entry, Storage, Table, TableReader, WriteBatch};
+use crate::execution::storage::{Durability, Entry, Storage, TableReader, WriteBatch};
 use std::sync::Arc;
 
 /// A ledger of ten blocks, which is stable at 4. If `is_wrong`, it has lost a key before block 7 reads it.

@@ -2,6 +2,7 @@
 
 use super::Executor;
 use crate::common::message::{BlockHeader, Checkpoint, CheckpointCertificate};
+use crate::common::table::{StorageError, Table};
 use crate::common::types::{Sequence, Timestamp};
 use crate::common::wire;
 use crate::execution::changelog::Log;
@@ -14,7 +15,7 @@ use crate::execution::ledger::{
 use crate::execution::registry::Registry;
 use crate::execution::sessions::SessionTable;
 use crate::execution::state_machine::StateMachine;
-use crate::execution::storage::{Durability, Storage, StorageError, Table, WriteBatch};
+use crate::execution::storage::{Durability, Storage, WriteBatch};
 use conclave_crypto::reached;
 use std::sync::atomic::Ordering;
 

@@ -1,18 +1,19 @@
 //! Executing a ledger's batches again on a separate state, to check the headers and the state that the ledger holds.
 
 use super::{Executor, OpenError};
+use crate::common::applications::Version;
 use crate::common::membership::Genesis;
 use crate::common::message::{CheckpointCertificate, EpochEnd};
+use crate::common::state_trie::path;
+use crate::common::table::{StorageError, Table};
+use crate::common::transfer_target::TransferTarget;
 use crate::common::types::{ReplicaId, Sequence};
-use crate::execution::applications::Version;
 use crate::execution::ledger::{LedgerHandle, StateAt, StoredBlock};
 use crate::execution::registry::Registry;
-use crate::execution::staging::TransferTarget;
 use crate::execution::state_machine::StateMachine;
 use crate::execution::state_trie::{self, DirtyLeaf};
 use crate::execution::storage::{
-    Durability, Entry, Snapshot, Storage, StorageError, Table, TableReader, Visitor, Write,
-    WriteBatch, first_difference,
+    Durability, Entry, Snapshot, Storage, TableReader, Visitor, Write, WriteBatch, first_difference,
 };
 use conclave_application::Applications;
 use conclave_crypto::digest::Digest;
@@ -116,7 +117,7 @@ impl<S: Storage, M: StateMachine> Replay<S, M> {
                 return ControlFlow::Break(());
             }
             bytes += key.len() + value.len();
-            leaves.push((state_trie::path(table, key), DirtyLeaf::new(table, key, Some(value))));
+            leaves.push((path(table, key), DirtyLeaf::new(table, key, Some(value))));
             rows.put(table, key, value);
             ControlFlow::Continue(())
         })?;

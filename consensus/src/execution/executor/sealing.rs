@@ -1,13 +1,12 @@
 //! The executor's part in sealed prefixes: it syncs their changes, and keeps plain values out of them.
 
 use super::Executor;
-use crate::common::authorize;
+use crate::common::kv::call::{self, Call};
+use crate::common::kv::{Answer, HasValues, Transaction};
 use crate::common::membership::ClientEntry;
 use crate::common::outcome::Refusal;
 use crate::common::types::Sequence;
-use crate::common::wire;
-use crate::execution::kv::call::{self, Call};
-use crate::execution::kv::{Answer, HasValues, Transaction};
+use crate::common::{authorize, wire};
 use crate::execution::state_machine::StateMachine;
 use crate::execution::storage::{Durability, Storage};
 use conclave_crypto::envelope::Envelope;

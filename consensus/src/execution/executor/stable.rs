@@ -1,14 +1,14 @@
 //! Storing the certificates of stable checkpoints and the ends of epochs.
 
 use super::Executor;
-use crate::agreement::engine::NextEpoch;
 use crate::common::dispute::Dispute;
-use crate::common::message::{CheckpointCertificate, EpochEnd};
+use crate::common::message::{CheckpointCertificate, EpochEnd, NextEpoch};
+use crate::common::table::{StorageError, Table};
 use crate::common::types::Sequence;
 use crate::common::wire;
 use crate::execution::ledger::{META_EPOCH, certificate_key, epoch_end_key};
 use crate::execution::state_machine::StateMachine;
-use crate::execution::storage::{Durability, Storage, StorageError, Table, WriteBatch};
+use crate::execution::storage::{Durability, Storage, WriteBatch};
 use conclave_crypto::reached;
 
 /// The most certificates that are read from the table. It holds at most two: the newest that the ledger has reached,

@@ -1,12 +1,14 @@
 //! The executor's part in state transfer: updating the trie before a fetch, and swapping in the fetched state after it.
 
 use super::Executor;
+use crate::common::table::{StorageError, Table};
+use crate::common::transfer_target::TransferTarget;
 use crate::execution::ledger::{self, META_TRIE_AHEAD};
 use crate::execution::own_snapshot::COPIES;
-use crate::execution::staging::{Swap, SwapError, SwapStep, TransferTarget};
+use crate::execution::staging::{Swap, SwapError, SwapStep};
 use crate::execution::state_machine::StateMachine;
 use crate::execution::state_trie;
-use crate::execution::storage::{Durability, Storage, StorageError, Table, WriteBatch};
+use crate::execution::storage::{Durability, Storage, WriteBatch};
 use conclave_crypto::digest::Digest;
 
 /// The size of a write batch of a swap, bytes. It is small in tests, so that a swap takes many batches.

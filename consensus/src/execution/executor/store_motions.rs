@@ -2,14 +2,15 @@
 //! reach beyond any one organization's prefixes, so the owners decide on them.
 
 use super::Executor;
+use crate::common::kv::call::Revision;
+use crate::common::table::{StorageError, Table};
 use crate::common::types::Sequence;
 use crate::common::wire;
 use crate::execution::governance::{Denial, Motion, Operation, RecoveryPart, Reply};
-use crate::execution::kv::call::Revision;
 use crate::execution::kv::{Revisions, Writer};
 use crate::execution::ledger::parse;
 use crate::execution::state_machine::{StateMachine, StateView};
-use crate::execution::storage::{Storage, StorageError, Table, TableReader};
+use crate::execution::storage::{Storage, TableReader};
 use conclave_crypto::digest::Digest;
 use serde::{Deserialize, Serialize};
 

@@ -4,12 +4,12 @@ use super::Executed;
 use super::fixture::{
     ADMIN, Ledger, READER, WRITER, genesis, key, open, open_session, outcomes, run, sign,
 };
-use crate::agreement::engine::Committed;
+use crate::common::decision::Committed;
+use crate::common::kv::call::{Call, CallError, Put, Reply, Revision};
 use crate::common::message::{Batch, Change, RequestBody, SignedRequest};
 use crate::common::outcome::Outcome;
 use crate::common::types::{ReplicaId, RequestNumber, SessionId, Timestamp};
 use crate::common::version::{ClusterVersion, Consent, LeftBehind, Switch};
-use crate::execution::kv::call::{Call, CallError, Put, Reply, Revision};
 use crate::execution::memory_storage::MemoryStorage;
 use conclave_crypto::signature::Signed;
 use std::sync::Arc;

@@ -1,15 +1,16 @@
 use super::fixture::*;
 use super::*;
+use crate::common::kv::limits::ANSWER_BYTES_MAX;
+use crate::common::kv::{Answer, Operation, OperationResult, Transaction};
 use crate::common::membership::Genesis;
 use crate::common::message::{Attestation, Batch, result_leaf};
 use crate::common::types::{Epoch, SessionId};
-use crate::execution::kv::{
-    ANSWER_BYTES_MAX, Answer, KeyValueStore, Operation, OperationResult, Transaction,
-};
+use crate::execution::kv::KeyValueStore;
 use crate::execution::ledger::META_FORMAT;
 use crate::execution::memory_storage::MemoryStorage;
 use crate::execution::state_trie;
-use crate::execution::storage::{Durability, TableReader as _, counting::CountingStorage};
+use crate::execution::storage::counting::CountingStorage;
+use crate::execution::storage::{Durability, TableReader as _};
 use conclave_crypto::signature::Signed;
 use std::sync::atomic::Ordering::Relaxed;
 

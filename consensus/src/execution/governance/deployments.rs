@@ -1,7 +1,6 @@
 //! The applications of a cluster, as proposals have decided them.
 
-use crate::common::types::ReplicaId;
-use crate::execution::sessions::RequestPosition;
+use crate::common::types::{ReplicaId, RequestPosition};
 use conclave_crypto::digest::Digest;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

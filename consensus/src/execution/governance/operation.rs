@@ -242,7 +242,7 @@ pub enum Motion {
     DeployBuild {
         /// The deployment.
         deploy: Deploy,
-        /// The [digest](crate::execution::applications::Build) of the version's source.
+        /// The [digest](crate::common::applications::Build) of the version's source.
         digest: Digest,
     },
     /// Lets the owners write the keys of an earlier cluster, and ends any earlier recovery; from cluster version 3 on.

@@ -3,11 +3,11 @@
 use super::denial::Denial;
 use super::deployments::{DeployRun, Deployments};
 use super::state::Governance;
+use crate::common::applications::Answer;
 use crate::common::configuration::Configuration;
 use crate::common::membership::{ClientEntry, Member};
 use crate::common::types::{ClientId, Epoch};
 use crate::common::{tagged, wire};
-use crate::execution::applications::Answer;
 use conclave_crypto::digest::Digest;
 use serde::{Deserialize, Serialize};
 

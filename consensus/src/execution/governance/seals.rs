@@ -5,11 +5,9 @@
 //! what, and never see a secret.
 
 use super::extended::Denial;
+use crate::common::kv::call::{KeyRange, Revision};
 use crate::common::types::{ClientId, Sequence};
 use crate::common::{kind, wire};
-use crate::execution::kv::call::{KeyRange, Revision};
-use crate::execution::ledger::parse;
-use crate::execution::storage::{StorageError, Table, TableReader};
 use conclave_crypto::digest::{Digest, digest};
 use conclave_crypto::encryption_key::{ALGORITHM, EncryptionKey, PUBLIC_KEY_BYTES, wrap_bytes};
 use conclave_crypto::envelope::Secret;
@@ -232,20 +230,6 @@ impl Generation {
     /// HPKE's `info`, which keeps a wrap from being used anywhere else.
     pub(crate) fn context(&self, cluster: &Digest) -> Vec<u8> {
         wire::encode(&(cluster, &self.prefix, self.number))
-    }
-
-    /// Reads a generation of a prefix.
-    ///
-    /// # Errors
-    /// When the storage fails.
-    pub fn load(
-        ledger: &dyn TableReader,
-        prefix: &str,
-        number: u32,
-    ) -> Result<Option<Signed<Self>>, StorageError> {
-        let key = Self::row_key(prefix, number);
-        let row = ledger.get(Table::Coordination, &key)?;
-        row.map(|row| parse(Table::Coordination, &key, &row)).transpose()
     }
 
     /// The key of a generation's row in [`Table::Coordination`].

@@ -12,11 +12,12 @@
 //! pruned, which is true.
 
 use super::links::{has_links, parse_height, put_delete, put_link, sweep_deletes};
+use crate::common::key_changes::{KeyChange, changes};
+use crate::common::table::{StorageError, Table};
 use crate::common::types::Sequence;
 use crate::common::wire;
-use crate::execution::kv::{KeyChange, changes};
 use crate::execution::ledger::{LedgerHandle, StoredBlock, height_key, read};
-use crate::execution::storage::{Durability, Storage, StorageError, Table, WriteBatch};
+use crate::execution::storage::{Durability, Storage, WriteBatch};
 use conclave_crypto::digest::Digest;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

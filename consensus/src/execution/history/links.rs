@@ -1,11 +1,12 @@
 //! Writes and reads the links and the index of deletes.
 
 use super::escaping::{escaped, unescaped};
+use crate::common::kv::Stored;
+use crate::common::table::{StorageError, Table};
 use crate::common::types::Sequence;
 use crate::common::wire;
-use crate::execution::kv::Stored;
 use crate::execution::ledger::{height_key, read};
-use crate::execution::storage::{Storage, StorageError, Table, WriteBatch};
+use crate::execution::storage::{Storage, WriteBatch};
 use serde_bytes::ByteBuf;
 use std::cell::RefCell;
 

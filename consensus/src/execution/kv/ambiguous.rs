@@ -7,8 +7,8 @@
 //! So such a read reports a revision that is one too low. The key never has that one again, the compare fails, and the
 //! client's next read is of a later block.
 
-use super::changes::of_tagged;
-use super::{Answer, KeyChange, KeyValue, Operation, OperationResult, Transaction};
+use crate::common::key_changes::{KeyChange, of_tagged};
+use crate::common::kv::{Answer, KeyValue, Operation, OperationResult, Transaction};
 use crate::common::types::Sequence;
 use crate::common::wire;
 use crate::execution::state_machine::Finished;

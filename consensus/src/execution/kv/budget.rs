@@ -5,17 +5,14 @@
 //! From cluster version 3 on a transaction is charged too. Its request and its answer bound the number of its rows, so
 //! it pays only for their bytes.
 
-use super::call::CallError;
-use super::{ANSWER_BYTES_MAX, Answer};
+use crate::common::kv::call::CallError;
+use crate::common::kv::limits::{ANSWER_BYTES_MAX, EXAMINED_IN_FULL_BLOCK};
 use crate::common::outcome::Refusal;
+use serde_bytes::ByteBuf;
 use std::collections::BTreeMap;
 
 /// What [`Refusal::TooLarge`] names if a transaction examines more than any may.
 const EXAMINED: &str = "data that the transaction examines";
-
-/// What [`Refusal::TooLarge`] names if earlier requests have used up the budget of the block. The same transaction may
-/// succeed in a later one.
-const EXAMINED_IN_FULL_BLOCK: &str = "data that the transaction examines in a full block";
 
 /// The most that one call examines.
 const CALL_MAX: Work = Work { rows: 65_536, bytes: 64 << 20 };
@@ -54,17 +51,6 @@ pub struct Budget {
     answered_bytes: usize,
     /// The bytes that the block's answers could still take when the call began.
     block_answer_bytes: usize,
-}
-
-/// Whether this answer refuses a transaction because earlier requests have used up the budget of its block.
-#[must_use]
-pub fn is_refused_by_full_block(answer: &[u8]) -> bool {
-    // Decoding a long answer would copy it, and such a refusal has its text and little else.
-    answer.len() < 2 * EXAMINED_IN_FULL_BLOCK.len()
-        && matches!(
-            Answer::decode(answer),
-            Ok(Answer::Refused(Refusal::TooLarge { what, .. })) if what == EXAMINED_IN_FULL_BLOCK
-        )
 }
 
 impl Work {
@@ -182,4 +168,13 @@ impl Budget {
         self.answered_bytes = total;
         Ok(())
     }
+}
+
+/// The bytes of a length in the encoding.
+const LENGTH_BYTES: usize = 8;
+
+/// Copies a key or value into a result, if the budget allows it.
+pub(crate) fn charged(bytes: &[u8], budget: &mut Budget) -> Result<ByteBuf, CallError> {
+    budget.answer(LENGTH_BYTES + bytes.len())?;
+    Ok(ByteBuf::from(bytes))
 }

@@ -1,12 +1,13 @@
 //! The replicated counter of revisions: the row `#revisions` of [`Table::Coordination`], which exists from the switch to
 //! cluster version 2 on. Its value is the canonical encoding of [`Revisions`].
 
-use super::call::{CallError, Revision};
+use crate::common::kv::call::{CallError, Revision};
+use crate::common::table::{StorageError, Table};
 use crate::common::types::Sequence;
 use crate::common::wire;
 use crate::execution::ledger;
 use crate::execution::state_machine::StateView;
-use crate::execution::storage::{StorageError, Table, TableReader};
+use crate::execution::storage::TableReader;
 use conclave_crypto::mistake;
 use serde::{Deserialize, Serialize};
 use std::ops::ControlFlow;

@@ -7,28 +7,21 @@
 //! A row may be a thousand times as large as the operation that names it. So rows are copied only into the answer and
 //! the changelog, whose sizes are capped. Beyond the rows in the answer, an operation looks at one row at most.
 
-use super::{Answer, Budget, KeyValue, OperationResult, Relation, Stored, Writer};
-use crate::common::authorize;
+use super::{Budget, Writer};
+use crate::common::kv::limits::{
+    ANSWER_BYTES_MAX, OPERATIONS_MAX, RANGE_BYTES_MAX, sized, too_large,
+};
+use crate::common::kv::{Answer, KeyValue, OperationResult, Relation, Stored};
 use crate::common::outcome::Refusal;
+use crate::common::table::{StorageError, Table};
 use crate::common::types::Sequence;
-use crate::common::wire;
+use crate::common::{authorize, wire};
 use crate::execution::overlay::TransactionView;
 use crate::execution::state_machine::{Context, Finished, StateMachine, StateView};
-use crate::execution::storage::{StorageError, Table};
 use conclave_crypto::mistake;
 use serde::Deserialize;
 use serde_bytes::Bytes;
 use std::ops::ControlFlow;
-
-/// The most bytes that one Range returns: keys, values and their envelope. The first entry is returned whatever its
-/// size, so that every page makes progress.
-pub const RANGE_BYTES_MAX: usize = 1 << 20;
-
-/// The most bytes that one transaction may read into its answer. Below the largest frame with room to spare.
-pub const ANSWER_BYTES_MAX: usize = 4 << 20;
-
-/// Compares and operations in one transaction, both branches together.
-pub const OPERATIONS_MAX: usize = 16_384;
 
 /// Bytes of an entry in an answer beside its key and value: two lengths and three numbers.
 const ENTRY_OVERHEAD: usize = 40;
@@ -37,7 +30,7 @@ const ENTRY_OVERHEAD: usize = 40;
 #[derive(Clone, Copy, Debug, Default)]
 pub struct KeyValueStore;
 
-/// A [`super::Transaction`] that borrows its keys and values from the request's bytes: same encoding, no copies.
+/// A [`crate::common::kv::Transaction`] that borrows its keys and values from the request's bytes: same encoding, no copies.
 #[derive(Deserialize)]
 struct Transaction<'a> {
     #[serde(borrow)]
@@ -228,17 +221,6 @@ fn permit_write(key: &[u8], context: &Context<'_>) -> Result<(), Refusal> {
     sized("key", key, context.limits.key_bytes_max)
 }
 
-pub(super) fn sized(what: &str, bytes: &[u8], limit: u32) -> Result<(), Refusal> {
-    too_large(what, bytes.len(), limit as usize)
-}
-
-pub(super) fn too_large(what: &str, bytes: usize, limit: usize) -> Result<(), Refusal> {
-    if bytes <= limit {
-        return Ok(());
-    }
-    Err(Refusal::TooLarge { what: what.to_owned(), bytes: bytes as u64, limit: limit as u64 })
-}
-
 /// Whether all compares hold. Each key's row is read once, however many compares name it.
 fn all_hold(
     view: &dyn StateView,
@@ -287,17 +269,6 @@ impl Compare<'_> {
             Target::CreateRevision(target) => number(|stored| stored.create_revision, target),
             Target::ModRevision(target) => number(|stored| stored.mod_revision, target),
             Target::Version(target) => number(|stored| stored.version, target),
-        }
-    }
-}
-
-impl Relation {
-    pub(super) fn between<T: Ord + ?Sized>(self, left: &T, right: &T) -> bool {
-        match self {
-            Relation::Equal => left == right,
-            Relation::NotEqual => left != right,
-            Relation::Less => left < right,
-            Relation::Greater => left > right,
         }
     }
 }
@@ -392,7 +363,7 @@ fn read(key: &[u8], row: &[u8], budget: &mut Left<'_>) -> Result<KeyValue, Stop>
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::execution::kv;
+    use crate::common::kv;
 
     fn is_same_target(owned: &kv::Target, borrowed: &Target<'_>) -> bool {
         match owned {
@@ -426,7 +397,7 @@ mod tests {
 
     #[test]
     fn every_target_decodes_as_its_borrowed_twin() {
-        use kv::Target::{CreateRevision, ModRevision, Value, Version};
+        use crate::common::kv::Target::{CreateRevision, ModRevision, Value, Version};
         for owned in [Value(vec![1]), CreateRevision(2), ModRevision(3), Version(4)] {
             let bytes = wire::encode(&owned);
             let borrowed = wire::decode_borrowed(&bytes, bytes.len()).unwrap();

@@ -2,13 +2,19 @@ mod replay;
 mod work;
 
 use super::*;
+use crate::common::kv::limits::{OPERATIONS_MAX, RANGE_BYTES_MAX};
+use crate::common::kv::{
+    Answer, Compare, KeyValue, Operation, OperationResult, Relation, Target, Transaction,
+};
 use crate::common::membership::{ClientEntry, Limits, Role};
 use crate::common::outcome::Refusal;
+use crate::common::table::Table;
+use crate::common::types::Sequence;
 use crate::common::types::{ClientId, Timestamp};
 use crate::execution::memory_storage::MemoryStorage;
 use crate::execution::overlay::BlockView;
 use crate::execution::state_machine::{Context, StateMachine, StateView};
-use crate::execution::storage::{Storage, Table, TableReader};
+use crate::execution::storage::{Storage, TableReader};
 
 struct Machine<'a, S = MemoryStorage> {
     view: BlockView<'a, S>,
@@ -272,7 +278,7 @@ fn ranges_are_paged_by_limit_and_by_bytes() {
         if !more {
             break;
         }
-        from = seen.last().map(|last| crate::execution::overlay::after(last));
+        from = seen.last().map(|last| crate::common::kv::after(last));
     }
     let expected: Vec<Vec<u8>> = (0..200).map(|n| format!("p/{n:03}").into_bytes()).collect();
     assert_eq!(seen, expected);

@@ -1,13 +1,14 @@
 //! Writing keys. Every kind of request writes through a [`Writer`], so that no change escapes the counter of revisions,
 //! the changelog or the index of a lease's keys.
 
-use super::call::{EventKind, LeaseId, Revision};
-use super::{Revisions, Row};
+use super::Revisions;
+use crate::common::kv::Row;
+use crate::common::kv::call::{EventKind, LeaseId, Revision};
+use crate::common::table::{StorageError, Table};
 use crate::common::types::Sequence;
 use crate::execution::changelog::{Previous, Recording, Value, Written};
 use crate::execution::leases;
 use crate::execution::state_machine::StateView;
-use crate::execution::storage::{StorageError, Table};
 use conclave_crypto::mistake;
 
 /// The writes of one revision. It checks no permissions.

@@ -1,19 +1,21 @@
 //! Clients' calls on leases.
 
 use super::{
-    KEY, LEASE_KEYS_MAX, RECORD, RENEWALS_MAX, Record, TTL_S_MAX, TTL_S_MIN, counts, end, id_in,
-    keys_of, row_key, weight,
+    KEY, LEASE_KEYS_MAX, RECORD, Record, TTL_S_MAX, TTL_S_MIN, counts, end, id_in, keys_of,
+    row_key, weight,
 };
+use crate::common::kv::after;
+use crate::common::kv::call::{CallError, LeaseCall, LeaseId, LeaseResponse, Renewal};
+use crate::common::kv::limits::RENEWALS_MAX;
 use crate::common::membership::ClientEntry;
 use crate::common::outcome::Refusal;
 use crate::common::rules::Rules;
+use crate::common::table::Table;
 use crate::common::{authorize, wire};
-use crate::execution::kv::call::{CallError, LeaseCall, LeaseId, LeaseResponse, Renewal};
 use crate::execution::kv::{CallContext, Stop, Writer};
-use crate::execution::overlay::after;
 use crate::execution::registry::has_stored_switch;
 use crate::execution::state_machine::StateView;
-use crate::execution::storage::{Table, TableReader};
+use crate::execution::storage::TableReader;
 use conclave_crypto::digest::digest;
 use conclave_crypto::mistake;
 use serde_bytes::ByteBuf;

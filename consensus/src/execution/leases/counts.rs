@@ -1,16 +1,17 @@
 //! How many leases each client and each organization has. Every replica keeps a timer for each lease in memory.
 
 use super::{CLIENT_LEASES_MAX, ORGANIZATION_LEASES_MAX};
+use crate::common::kv::call::CallError;
 use crate::common::membership::ClientEntry;
 use crate::common::rules::Rules;
+use crate::common::table::{StorageError, Table};
 use crate::common::types::ClientId;
 use crate::common::wire;
 use crate::execution::kv::Stop;
-use crate::execution::kv::call::CallError;
 use crate::execution::ledger::{damaged, parse};
-use crate::execution::registry::{self, has_stored_switch, stored_organization};
+use crate::execution::registry::{has_stored_switch, stored_organization};
 use crate::execution::state_machine::StateView;
-use crate::execution::storage::{StorageError, Table, TableReader};
+use crate::execution::storage::TableReader;
 use conclave_crypto::mistake;
 use std::collections::BTreeMap;
 
@@ -73,7 +74,9 @@ fn organization_key_of(
 ) -> Result<Vec<u8>, StorageError> {
     let unknown = || damaged(Table::Coordination, &client_key(client), "it counts for no client");
     if mistake!("lease-needs-its-client") {
-        state.get(Table::Registry, &registry::client_key(client))?.ok_or_else(unknown)?;
+        state
+            .get(Table::Registry, &crate::common::registry_keys::client_key(client))?
+            .ok_or_else(unknown)?;
     }
     Ok(organization_key(&stored_organization(state, client)?.ok_or_else(unknown)?))
 }

@@ -1,19 +1,21 @@
 //! A ledger that has switched, for the tests of leases and their timers.
 
-use super::{Record, Vote};
-use crate::agreement::engine::Committed;
+use super::Record;
+use crate::common::decision::Committed;
+use crate::common::kv::call::{
+    Call, CallError, LeaseCall, LeaseId, LeaseResponse, Put, PutLease, Reply, Response,
+};
+use crate::common::kv::lease_vote::Vote;
 use crate::common::message::{Batch, Change, RequestBody, SignedRequest};
 use crate::common::outcome::Outcome;
+use crate::common::table::Table;
 use crate::common::types::{RequestNumber, SessionId, Timestamp};
 use crate::execution::executor::fixture::{
     ADMIN, Ledger, READER, WRITER, open, open_session, outcomes, run, sign,
 };
 use crate::execution::executor::switched::switch;
-use crate::execution::kv::call::{
-    Call, CallError, LeaseCall, LeaseId, LeaseResponse, Put, PutLease, Reply, Response,
-};
 use crate::execution::memory_storage::MemoryStorage;
-use crate::execution::storage::{Table, TableReader};
+use crate::execution::storage::TableReader;
 use std::sync::Arc;
 
 /// The ledger of replica 0, in which each client has a session.

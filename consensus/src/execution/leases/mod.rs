@@ -2,7 +2,7 @@
 //!
 //! No clock is replicated, and the time of a block is the primary's word. So the state knows only where in the log a
 //! lease was last renewed. Each replica times the lease from there by its own clock (`host/leases`), and casts a
-//! [`Vote`] when the time is up. The lease ends with the vote that makes f+1, one of which is a correct replica's.
+//! [`Vote`](crate::common::kv::lease_vote::Vote) when the time is up. The lease ends with the vote that makes f+1, one of which is a correct replica's.
 //!
 //! Rows in [`Table::Coordination`]; the lease's id is big endian:
 //!
@@ -21,16 +21,16 @@ pub(crate) mod fixture;
 mod tests;
 mod votes;
 
-use crate::common::types::ClientId;
+use crate::common::kv::call::LeaseId;
+use crate::common::table::{StorageError, Table};
+use crate::common::types::{ClientId, RequestPosition};
 use crate::common::wire;
 use crate::execution::kv::Writer;
-use crate::execution::kv::call::LeaseId;
 use crate::execution::ledger::{damaged, parse};
 use crate::execution::overlay::Overlay;
 use crate::execution::registry::stored_deployments;
-use crate::execution::sessions::RequestPosition;
 use crate::execution::state_machine::StateView;
-use crate::execution::storage::{StorageError, Table, TableReader};
+use crate::execution::storage::TableReader;
 use conclave_crypto::mistake;
 use serde::{Deserialize, Serialize};
 use std::ops::ControlFlow;
@@ -38,7 +38,7 @@ use std::ops::ControlFlow;
 pub(crate) use calls::{execute, permit_attach};
 pub(crate) use counts::count_by_organization;
 pub(crate) use votes::Electorate;
-pub use votes::{Tally, VOTE_LEASES_MAX, Vote};
+pub use votes::Tally;
 
 /// The shortest time to live, seconds. A grant that asks for less gets this.
 pub const TTL_S_MIN: u64 = 2;
@@ -58,9 +58,6 @@ pub const LEASE_KEYS_MAX: u32 = 16_384;
 
 /// The bytes for which a key counts once more. One block removes all keys of a lease, so their bytes need a bound too.
 const WEIGHT_BYTES: usize = 128;
-
-/// The most leases that one call renews.
-pub const RENEWALS_MAX: usize = 4_096;
 
 const RECORD: u8 = b'l';
 const KEY: u8 = b'k';

@@ -2,10 +2,11 @@
 
 use super::fixture::{Leasing, attaching, ended};
 use super::*;
+use crate::common::kv::Transaction;
+use crate::common::kv::call::{Call, CallError, LeaseCall, LeaseResponse, Put, Renewal, Txn};
+use crate::common::kv::lease_vote::{VOTE_LEASES_MAX, Vote};
 use crate::common::outcome::{Found, Outcome, Refusal};
 use crate::execution::executor::fixture::{ADMIN, READER, WRITER, key, rejoin};
-use crate::execution::kv::Transaction;
-use crate::execution::kv::call::{Call, CallError, LeaseCall, LeaseResponse, Put, Renewal, Txn};
 use crate::execution::storage::{Durability, Storage, WriteBatch};
 
 const PREFIX: CallError = CallError::Refused(Refusal::Prefix);

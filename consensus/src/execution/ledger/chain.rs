@@ -5,15 +5,17 @@
 //! the batch. A quorum's CHECKPOINTs prove the header, all blocks below it, and the state. Above the last such
 //! checkpoint, a block's answers are proven only by executing its batch again ([`crate::execution::executor::Replay`]).
 
-use super::{StoredBlock, epoch_end, results_tree};
-use crate::agreement::engine::Committed;
+use super::{StoredBlock, epoch_end};
 use crate::common::configuration::Configuration;
+use crate::common::decision::Committed;
 use crate::common::epoch_chain::MemberKeys;
 use crate::common::membership::{Genesis, Membership};
-use crate::common::message::{Batch, BlockHeader, Checkpoint, CheckpointCertificate, EpochEnd};
+use crate::common::message::{
+    Batch, BlockHeader, Checkpoint, CheckpointCertificate, EpochEnd, results_tree,
+};
 use crate::common::quorum::Faults;
+use crate::common::transfer_target::TransferTarget;
 use crate::common::types::{Sequence, Timestamp};
-use crate::execution::staging::TransferTarget;
 use crate::execution::storage::Storage;
 use conclave_crypto::digest::Digest;
 

@@ -7,12 +7,13 @@
 //! one at a time.
 
 use super::{META_CHECKPOINT, META_TRIE_AHEAD, dirty_key, pending_key, read};
-use crate::agreement::engine::{Checkpointed, NextEpoch};
-use crate::common::message::Checkpoint;
+use crate::common::decision::Checkpointed;
+use crate::common::message::{Checkpoint, NextEpoch};
+use crate::common::table::{StorageError, Table};
 use crate::common::types::{Epoch, Sequence};
 use crate::common::wire::{self, WireError};
 use crate::execution::state_trie::{self, DirtyLeaf, NodeCache};
-use crate::execution::storage::{Durability, Snapshot, Storage, StorageError, Table, WriteBatch};
+use crate::execution::storage::{Durability, Snapshot, Storage, WriteBatch};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::{mistake, simulation};
 use parking_lot::Mutex;

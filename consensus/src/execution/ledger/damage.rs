@@ -2,9 +2,11 @@
 
 use super::{META_CHECKPOINT, checkpoint, read};
 use crate::common::message::Checkpoint;
+use crate::common::state_trie::replicated;
+use crate::common::table::{StorageError, Table};
 use crate::common::types::Sequence;
-use crate::execution::state_trie::{self, replicated};
-use crate::execution::storage::{Storage, StorageError, Table};
+use crate::execution::state_trie;
+use crate::execution::storage::Storage;
 use std::collections::BTreeMap;
 
 /// The first row that does not hold what execution last wrote to it. Rows that were computed from a damaged one differ from other

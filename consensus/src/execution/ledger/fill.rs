@@ -5,17 +5,17 @@
 //! itself is the first, because only its header came with the state. Filling ends at the ledger's floor.
 
 use super::{
-    BlockResult, FirstBlock, LedgerHandle, META_FIRST, damaged, epoch_end_key, header, height_key,
-    read, results, results_key, results_tree,
+    FirstBlock, LedgerHandle, META_FIRST, damaged, epoch_end_key, header, height_key, read,
+    results, results_key,
 };
-use crate::agreement::engine::Committed;
+use crate::common::decision::Committed;
+use crate::common::kv::limits::{ANSWER_BYTES_MAX, BLOCK_ANSWER_BYTES_MAX};
 use crate::common::membership::Membership;
-use crate::common::message::{Batch, BlockHeader, EpochEnd};
+use crate::common::message::{Batch, BlockHeader, BlockResult, EpochEnd, results_tree};
+use crate::common::table::{StorageError, Table};
 use crate::common::types::{Epoch, Sequence};
 use crate::common::wire::{self, FRAME_BYTES_MAX, WireError};
-use crate::execution::executor::BLOCK_ANSWER_BYTES_MAX;
-use crate::execution::kv::ANSWER_BYTES_MAX;
-use crate::execution::storage::{Durability, Storage, StorageError, Table, WriteBatch};
+use crate::execution::storage::{Durability, Storage, WriteBatch};
 use conclave_crypto::mistake;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;

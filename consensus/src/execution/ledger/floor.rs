@@ -4,9 +4,10 @@
 //! members to peers, clients and auditors.
 
 use super::{FirstBlock, LedgerHandle, META_FIRST, META_FLOOR, height_key, read, results_key};
+use crate::common::table::{StorageError, Table};
 use crate::common::types::Sequence;
 use crate::common::wire;
-use crate::execution::storage::{Durability, Storage, StorageError, Table, WriteBatch};
+use crate::execution::storage::{Durability, Storage, WriteBatch};
 use conclave_crypto::mistake;
 
 /// The tables whose keys begin with the height of a block. The links of histories are among their rows.

@@ -4,10 +4,12 @@
 //! change of views a client sends a whole window of requests again, and those of one block follow each other. So the
 //! answers of the block that was read last stay in memory, and each lookup reports how many bytes it had to read.
 
-use super::{BlockResult, LedgerHandle, read, replies, results_key, results_tree};
-use crate::common::message::{BlockHeader, BlockReplies, SignedRequest};
-use crate::execution::sessions::{self, RequestPosition};
-use crate::execution::storage::{Storage, StorageError, Table};
+use super::{LedgerHandle, read, replies, results_key};
+use crate::common::message::{BlockHeader, BlockReplies, BlockResult, SignedRequest, results_tree};
+use crate::common::table::{StorageError, Table};
+use crate::common::types::RequestPosition;
+use crate::execution::sessions;
+use crate::execution::storage::Storage;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::merkle::MerkleTree;
 use parking_lot::Mutex;

@@ -21,7 +21,7 @@
 //! | [`Table::Meta`]        | `first`                   | [`FirstBlock`], wire; absent when the chain begins at the floor |
 //! | [`Table::Meta`]        | `floor`                   | the lowest height that is not pruned, wire; absent when that is 1 |
 //! | [`Table::Meta`]        | `checkpoint`              | [`crate::common::message::Checkpoint`] that the state trie stands at, wire |
-//! | [`Table::Meta`]        | `epoch`                   | [`crate::agreement::engine::NextEpoch`] that the tip began and that is not yet stable, wire |
+//! | [`Table::Meta`]        | `epoch`                   | [`crate::common::message::NextEpoch`] that the tip began and that is not yet stable, wire |
 //! | [`Table::Meta`]        | `pending/`, height (8)    | a checkpoint job that has not ended, wire   |
 //! | [`Table::Meta`]        | `folded`                  | a height (8); present while the trie may contain changes made after `checkpoint` |
 //! | [`Table::Meta`]        | `diverged`                | [`CheckpointCertificate`] that this ledger differs from, wire |
@@ -40,6 +40,7 @@ mod fill;
 mod floor;
 mod lookup;
 mod reader;
+mod row_proofs;
 mod supplies;
 mod verify;
 
@@ -55,13 +56,14 @@ pub use supplies::BatchSupplier;
 pub use verify::{Verified, certificate, execute_again, verify};
 
 use crate::common::message::{
-    BlockHeader, BlockReplies, CheckpointCertificate, EpochEnd, ResultEntry, result_leaf,
+    BlockHeader, BlockReplies, BlockResult, CheckpointCertificate, EpochEnd, ResultEntry,
 };
 use crate::common::quorum::Faults;
+use crate::common::table::{StorageError, Table};
 use crate::common::types::{Epoch, ReplicaId, Sequence, Timestamp};
 use crate::common::version::ClusterVersion;
 use crate::common::wire;
-use crate::execution::storage::{Storage, StorageError, Table};
+use crate::execution::storage::Storage;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::merkle::{MerklePath, MerkleTree};
 use conclave_crypto::mistake;
@@ -146,23 +148,6 @@ impl FirstBlock {
     pub fn height(&self) -> Sequence {
         self.certificate.checkpoint.height
     }
-}
-
-/// The answer to one request of a block.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BlockResult {
-    /// The request's digest.
-    pub request: Digest,
-    /// The encoding of its [`crate::common::outcome::Outcome`].
-    #[serde(with = "serde_bytes")]
-    pub outcome: Vec<u8>,
-}
-
-/// The tree over a block's results.
-#[must_use]
-pub fn results_tree(results: &[BlockResult]) -> MerkleTree {
-    let leaf = |result: &BlockResult| result_leaf(&result.request, &result.outcome);
-    MerkleTree::new(results.iter().map(leaf).collect())
 }
 
 /// The answers at these positions of a block as frames: all with the same header and attestation,

@@ -2,22 +2,24 @@
 //!
 //! Each block is written in one atomic batch, so a reader never finds a part of a block that is being written.
 
+use super::lookup::LastAnswers;
 use super::{
     ASIDE, ASIDE_END, META_CHECKPOINT, META_TIP, StateAt, TipRecord, damaged, header, height_key,
-    lookup::LastAnswers, read,
+    read,
 };
-use crate::agreement::engine::Committed;
 use crate::agreement::evidence::{Accusation, EvidenceFile};
+use crate::common::decision::Committed;
 use crate::common::dispute::Dispute;
 use crate::common::membership::{Genesis, Member};
 use crate::common::message::{
     Attestation, Batch, BlockHeader, Checkpoint, CheckpointCertificate, EpochEnd, unsigned,
 };
 use crate::common::quorum::Faults;
+use crate::common::table::{StorageError, Table};
+use crate::common::transfer_target::TransferTarget;
 use crate::common::types::{Epoch, ReplicaId, Sequence};
 use crate::common::wire;
-use crate::execution::staging::TransferTarget;
-use crate::execution::storage::{Storage, StorageError, Table};
+use crate::execution::storage::Storage;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::signature::{Signature, Signed};

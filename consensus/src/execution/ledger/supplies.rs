@@ -1,12 +1,13 @@
 //! Decided batches for replicas that are behind, each supplied at a limited rate.
 
 use super::LedgerHandle;
-use crate::agreement::engine::{Committed, RUN_BLOCKS, RUN_BYTES};
 use crate::common::allowance::ByteRate;
+use crate::common::decision::{Committed, RUN_BLOCKS, RUN_BYTES};
 use crate::common::message::EpochEnd;
+use crate::common::table::StorageError;
 use crate::common::types::{Epoch, ReplicaId, Sequence};
 use crate::common::wire;
-use crate::execution::storage::{Storage, StorageError};
+use crate::execution::storage::Storage;
 use std::collections::BTreeMap;
 
 /// Bytes supplied to one replica in a second, so that a replica that asks again and again does not starve agreement.

@@ -15,13 +15,14 @@ use super::{
 };
 use crate::common::membership::Genesis;
 use crate::common::message::{BlockHeader, Checkpoint, CheckpointCertificate};
+use crate::common::table::{StorageError, Table};
+use crate::common::transfer_target::TransferTarget;
 use crate::common::types::Sequence;
 use crate::execution::executor::Replay;
 use crate::execution::own_snapshot::OwnSnapshot;
-use crate::execution::staging::TransferTarget;
 use crate::execution::state_machine::StateMachine;
 use crate::execution::state_trie;
-use crate::execution::storage::{Storage, StorageError, Table};
+use crate::execution::storage::Storage;
 
 const DAMAGED_SNAPSHOT: &str = "the replica's own snapshot is not the certified state";
 

@@ -1,10 +1,13 @@
 use super::*;
-use crate::agreement::engine::Committed;
+use crate::common::decision::Committed;
+use crate::common::kv::{Operation, Transaction};
 use crate::common::membership::Membership;
+use crate::common::state_trie::path;
 use crate::common::types::ReplicaId;
 use crate::common::wire;
-use crate::execution::executor::{Executor, fixture::*};
-use crate::execution::kv::{Budget, KeyValueStore, Operation, Transaction};
+use crate::execution::executor::Executor;
+use crate::execution::executor::fixture::*;
+use crate::execution::kv::{Budget, KeyValueStore};
 use crate::execution::memory_storage::MemoryStorage;
 use crate::execution::state_machine::{Context, StateView};
 use crate::execution::storage::{Durability, TableReader as _, WriteBatch};
@@ -215,7 +218,7 @@ fn a_state_and_trie_changed_together_differ_from_the_signed_checkpoint() {
     let mut leaf = vec![];
     rewrite(&storage, Table::Store, b"k3", Some(vec![0; 25]));
     leaf.push((
-        state_trie::path(Table::Store, b"k3"),
+        path(Table::Store, b"k3"),
         state_trie::DirtyLeaf::new(Table::Store, b"k3", Some(&[0; 25])),
     ));
     let (root, mut batch) = state_trie::update(&*storage.snapshot().unwrap(), leaf).unwrap();

@@ -4,8 +4,9 @@
 //! it compacts its files. If these ranges were not remembered, every scan over them would pass each of those rows
 //! again, and a transaction of n deletes and n ranges would read n² rows.
 
-use super::after;
-use crate::execution::storage::{Storage, StorageError, Table, Visitor};
+use crate::common::kv::after;
+use crate::common::table::{StorageError, Table};
+use crate::execution::storage::{Storage, Visitor};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ops::{Bound, ControlFlow};

@@ -18,12 +18,11 @@ mod saving;
 
 pub(crate) use saving::{Saving, SavingStep};
 
+use crate::common::table::{StorageError, Table};
+use crate::common::transfer_target::TransferTarget;
 use crate::common::types::Sequence;
 use crate::execution::ledger::{StateAt, height_key, parse};
-use crate::execution::staging::TransferTarget;
-use crate::execution::storage::{
-    Durability, Snapshot, Storage, StorageError, Table, TableReader, Visitor, WriteBatch,
-};
+use crate::execution::storage::{Durability, Snapshot, Storage, TableReader, Visitor, WriteBatch};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 

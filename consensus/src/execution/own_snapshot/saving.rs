@@ -1,11 +1,12 @@
 //! Copying a certified state into a snapshot, in small steps beside execution.
 
 use super::{COPIES, COPIES_END, META_SNAPSHOT, OwnSnapshot, copy_key, delete_copies, row_key};
+use crate::common::state_trie::{Node, Position, leaf_digest, root_digest, value_digest};
+use crate::common::table::{StorageError, Table};
+use crate::common::transfer_target::TransferTarget;
 use crate::common::wire;
 use crate::execution::ledger::StateAt;
-use crate::execution::staging::TransferTarget;
-use crate::execution::state_trie::{Node, Position, leaf_digest, root_digest, value_digest};
-use crate::execution::storage::{Durability, Storage, StorageError, Table, WriteBatch};
+use crate::execution::storage::{Durability, Storage, WriteBatch};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::simulation;
 use std::ops::ControlFlow;

@@ -12,14 +12,15 @@
 //! Rows are listed by key, but lie in blocks in the order of writing. A listing therefore leaves here the puts of each block that it will
 //! need for later pages, or each row would cost a whole block. All listings share them, and none displaces those of another.
 
-use super::{Change, Place, changes_in};
-use crate::common::types::Sequence;
+use super::changes_in;
+use crate::common::kv::call::{KeyRange, LeaseId, PutLease};
+use crate::common::past::{Change, Place};
+use crate::common::table::{StorageError, Table};
+use crate::common::types::{RequestPosition, Sequence};
 use crate::common::wire;
 use crate::execution::history::escaping::{escaped, unescaped};
-use crate::execution::kv::call::{KeyRange, LeaseId, PutLease};
 use crate::execution::ledger::{LedgerHandle, StoredBlock, lowest, parse, read};
-use crate::execution::sessions::RequestPosition;
-use crate::execution::storage::{Durability, Storage, StorageError, Table, WriteBatch};
+use crate::execution::storage::{Durability, Storage, WriteBatch};
 use conclave_crypto::{Digest, mistake};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

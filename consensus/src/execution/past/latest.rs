@@ -1,9 +1,10 @@
 //! Gathers the last change of each key in memory, and merges them into the rows of an earlier state.
 
-use super::{Change, Changed, Place};
-use crate::execution::kv::Row;
-use crate::execution::kv::call::{LeaseId, PutLease};
-use crate::execution::sessions::RequestPosition;
+use super::Changed;
+use crate::common::kv::Row;
+use crate::common::kv::call::{LeaseId, PutLease};
+use crate::common::past::{Change, Place};
+use crate::common::types::RequestPosition;
 use std::collections::BTreeMap;
 
 /// The last changes since a state.

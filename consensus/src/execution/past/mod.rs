@@ -4,12 +4,10 @@
 //! last change of each key through its [`Index`]; a reader without a database gathers them in [`Latest`].
 //! `docs/internals/past.md` has the rules.
 
-mod change;
+mod block_changes;
 mod index;
 mod latest;
-mod selection;
 
-pub use change::{Cause, Change, Changed, Origin, Place, changes_in};
+pub use block_changes::{Changed, changes_in};
 pub use index::{Index, Step};
 pub use latest::Latest;
-pub use selection::{Cursor, Moment, Page, Selection};

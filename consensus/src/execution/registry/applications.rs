@@ -1,18 +1,19 @@
 //! Reserving prefixes for applications, and deploying and suspending them. The executor runs their code.
 
 use super::governed::{Update, check_text};
-use super::{APPLICATIONS, DEPLOYED, Registry, parse, row_key};
-use crate::common::types::{Sequence, Timestamp};
+use super::{APPLICATIONS, Registry, parse};
+use crate::common::applications::Failure;
+use crate::common::kv::prefix_end;
+use crate::common::registry_keys::deployed_key;
+use crate::common::table::{StorageError, Table};
+use crate::common::types::{RequestPosition, Sequence, Timestamp};
 use crate::common::wire;
-use crate::execution::applications::Failure;
 use crate::execution::governance::{
     APPLICATIONS_MAX, ClosedPrefixes, Closing, Denial, Deploy, DeployRun, Deployment, Deployments,
     EventPrefixes, InForce, Motion, SETUP_BYTES_MAX, in_force,
 };
-use crate::execution::kv::prefix_end;
-use crate::execution::sessions::RequestPosition;
 use crate::execution::state_machine::StateView;
-use crate::execution::storage::{StorageError, Table, TableReader};
+use crate::execution::storage::TableReader;
 use conclave_application::host::is_valid_name;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::mistake;
@@ -248,12 +249,6 @@ impl Update<'_> {
         let row = wire::encode(&*self.deployments);
         self.view.set(Table::Registry, APPLICATIONS.to_vec(), Some(row));
     }
-}
-
-/// The key of the row in [`Table::Registry`] that lists each [`DeployRun`] of this application.
-#[must_use]
-pub fn deployed_key(application: &str) -> Vec<u8> {
-    row_key(DEPLOYED, application.as_bytes())
 }
 
 /// Whether the store has a key with this prefix.

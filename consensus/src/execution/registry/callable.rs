@@ -1,16 +1,17 @@
 //! The applications that a limited client may call. They are fixed when it is added, like its prefix.
 
 use super::governed::Update;
-use super::{CALLABLE, Registry, row_key};
+use super::{CALLABLE, Registry};
+use crate::common::applications::{Kind, Request};
 use crate::common::authorize::{self, Sender};
 use crate::common::outcome::Refusal;
+use crate::common::registry_keys::row_key;
+use crate::common::table::{StorageError, Table};
 use crate::common::types::{ClientId, Timestamp};
 use crate::common::wire;
-use crate::execution::applications::{Kind, Request};
 use crate::execution::governance::extended::{CALLABLE_MAX, LimitedClient};
 use crate::execution::governance::{Denial, Reply};
 use crate::execution::state_machine::StateView;
-use crate::execution::storage::{StorageError, Table};
 use conclave_application::host::is_valid_name;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::{mistake, reached};

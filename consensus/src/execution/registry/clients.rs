@@ -1,17 +1,18 @@
 //! Organizations and their clients.
 
+use super::NAME;
 use super::governed::{Update, check_join, check_plain_join, check_text};
-use super::{NAME, client_key, former_client_key, row_key};
 use crate::common::authorize::{self, Management, Sender};
 use crate::common::join::Join;
 use crate::common::limits::ORGANIZATIONS_MAX;
 use crate::common::membership::{ClientEntry, Role};
+use crate::common::registry_keys::{client_key, former_client_key, row_key};
+use crate::common::table::Table;
 use crate::common::types::ClientId;
 use crate::common::wire;
 use crate::execution::governance::{
     Denial, FirstKeys, Organization, PREFIXES_MAX, QUOTA_HEADROOM, QUOTA_MAX, Reply, TEXT_BYTES_MAX,
 };
-use crate::execution::storage::Table;
 use conclave_crypto::signature::Signed;
 use conclave_crypto::{mistake, reached};
 use std::sync::Arc;

@@ -1,13 +1,15 @@
 //! Closing the prefix of an application's events to writers. Its first module with events does that, or a second reservation.
 
+use super::Registry;
 use super::applications::has_keys;
 use super::governed::Update;
-use super::{EVENT_PREFIXES, Registry};
+use crate::common::applications::{EventId, Failure};
+use crate::common::registry_keys::EVENT_PREFIXES;
+use crate::common::table::{StorageError, Table};
 use crate::common::wire;
-use crate::execution::applications::{EventId, Failure};
 use crate::execution::governance::{Denial, Deploy, EventPrefixes, Motion, Operation};
 use crate::execution::state_machine::StateView;
-use crate::execution::storage::{StorageError, Table, TableReader};
+use crate::execution::storage::TableReader;
 use conclave_crypto::{mistake, reached};
 
 const HAS_KEYS: &str = "has keys";

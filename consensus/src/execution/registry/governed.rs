@@ -1,15 +1,16 @@
 //! The registry's state after the switch, and the dispatch of governance operations.
 
 use super::{
-    ADDED_BY, EVIDENCE, FORMER_KEY, GOVERNANCE, NAME, PROPOSALS, Registry, row_key,
-    stored_organization,
+    ADDED_BY, EVIDENCE, FORMER_KEY, GOVERNANCE, NAME, PROPOSALS, Registry, stored_organization,
 };
 use crate::common::authorize::Sender;
 use crate::common::configuration::Configuration;
 use crate::common::join::Join;
 use crate::common::membership::{ClientEntry, Member, Role};
 use crate::common::quorum::Faults;
+use crate::common::registry_keys::row_key;
 use crate::common::roster::Roster;
+use crate::common::table::{StorageError, Table};
 use crate::common::types::{ClientId, ReplicaId, Sequence, Timestamp};
 use crate::common::wire;
 use crate::execution::governance::extended::Proposals;
@@ -19,7 +20,7 @@ use crate::execution::governance::{
     Governance, Operation, Organization, Overview, QUOTA_HEADROOM, Reply, Step, TEXT_BYTES_MAX,
 };
 use crate::execution::state_machine::StateView;
-use crate::execution::storage::{StorageError, Table, TableReader};
+use crate::execution::storage::TableReader;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::PublicKey;
 use conclave_crypto::mistake;

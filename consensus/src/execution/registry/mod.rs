@@ -50,6 +50,10 @@ use crate::common::configuration::Configuration;
 use crate::common::membership::{ClientEntry, Genesis, Membership};
 use crate::common::message::{Change, Rejoin};
 use crate::common::quorum::Faults;
+use crate::common::registry_keys::{
+    CLIENT, DEPLOYED, EVENT_PREFIXES, FORMER_CLIENT, client_key, former_client_key, row_key,
+};
+use crate::common::table::{StorageError, Table};
 use crate::common::types::{ClientId, Epoch, ReplicaId, Sequence, Timestamp};
 use crate::common::version::ClusterVersion;
 use crate::common::wire;
@@ -57,7 +61,7 @@ use crate::execution::governance::extended::Proposals;
 use crate::execution::governance::seals::Seals;
 use crate::execution::governance::{DeployRun, Deployments, EventPrefixes};
 use crate::execution::state_machine::StateView;
-use crate::execution::storage::{Entry, Storage, StorageError, Table, TableReader};
+use crate::execution::storage::{Entry, Storage, TableReader};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::{PublicKey, VerifyingKey};
 use conclave_crypto::mistake;
@@ -67,18 +71,14 @@ use modules::Translation;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-pub use applications::deployed_key;
 pub(crate) use applications::stored_deployments;
+pub use seals::stored_generation;
 
 const ADDED_BY: &[u8] = b"added-by/";
 const APPLICATIONS: &[u8] = b"applications";
 const BASE: &[u8] = b"base";
 const CALLABLE: &[u8] = b"callable/";
-const CLIENT: &[u8] = b"client/";
-const DEPLOYED: &[u8] = b"deployed/";
-pub(crate) const EVENT_PREFIXES: &[u8] = b"event-prefixes";
 const EVIDENCE: &[u8] = b"evidence/";
-const FORMER_CLIENT: &[u8] = b"former-client/";
 const FORMER_KEY: &[u8] = b"former-key/";
 const GOVERNANCE: &[u8] = b"governance";
 const MEMBERSHIP: &[u8] = b"membership";
@@ -163,7 +163,7 @@ impl Registry {
         loop {
             let read = storage.scan(Table::Registry, &from, None, ROWS_PER_READ)?;
             let Some((last, _)) = read.last() else { break };
-            from = crate::execution::overlay::after(last);
+            from = crate::common::kv::after(last);
             for (key, value) in read {
                 rows.take(&key, value)?;
             }
@@ -488,18 +488,6 @@ pub(crate) fn has_stored_switch(
 #[must_use]
 pub fn switch_key(version: ClusterVersion) -> Vec<u8> {
     row_key(VERSION, &version.0.to_be_bytes())
-}
-
-pub(crate) fn client_key(client: &ClientId) -> Vec<u8> {
-    row_key(CLIENT, client.as_bytes())
-}
-
-pub(crate) fn former_client_key(client: &ClientId) -> Vec<u8> {
-    row_key(FORMER_CLIENT, client.as_bytes())
-}
-
-fn row_key(prefix: &[u8], rest: &[u8]) -> Vec<u8> {
-    [prefix, rest].concat()
 }
 
 fn parse<T: serde::de::DeserializeOwned>(what: &str, bytes: &[u8]) -> Result<T, StorageError> {

@@ -1,9 +1,11 @@
 //! The modules in force. Their rows are state like any other, so snapshots and state transfer carry them.
 
-use super::{EVIDENCE, MODULE, Registry, corrupt, row_key};
+use super::{EVIDENCE, MODULE, Registry, corrupt};
+use crate::common::registry_keys::row_key;
+use crate::common::table::{StorageError, Table};
 use crate::execution::applications::interpreter_failed;
 use crate::execution::state_machine::StateView;
-use crate::execution::storage::{StorageError, Table, TableReader};
+use crate::execution::storage::TableReader;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::mistake;
 use conclave_module::Module;

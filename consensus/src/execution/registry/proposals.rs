@@ -1,15 +1,16 @@
 //! Proposals and votes. The original motions and the extended ones of cluster version 4 are kept in separate lists, but follow
 //! the same rules.
 
+use super::EVIDENCE;
 use super::governed::{Update, check_join, check_text};
-use super::{EVIDENCE, row_key};
+use crate::common::registry_keys::row_key;
+use crate::common::table::Table;
 use crate::common::types::ClientId;
 use crate::execution::governance::extended::ListedMotion;
 use crate::execution::governance::{
     Closed, Closing, Denial, EVIDENCE_BYTES_MAX, Motion, OPEN_PROPOSALS_MAX, PROPOSAL_LIFE_MS,
     Proposal, Reply, Step,
 };
-use crate::execution::storage::Table;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::{mistake, reached};
 

@@ -2,7 +2,9 @@
 
 use super::applications::has_keys;
 use super::governed::Governed;
-use super::{RECIPIENT, Registry, SEALS, parse, row_key};
+use super::{RECIPIENT, Registry, SEALS, parse};
+use crate::common::registry_keys::row_key;
+use crate::common::table::{StorageError, Table};
 use crate::common::types::{ClientId, Sequence, Timestamp};
 use crate::common::wire;
 use crate::execution::governance::extended::{Denial, Reply};
@@ -11,8 +13,9 @@ use crate::execution::governance::seals::{
     SEALS_MAX, Seal, Seals, Wrap, is_signed_by,
 };
 use crate::execution::kv::Revisions;
+use crate::execution::ledger;
 use crate::execution::state_machine::StateView;
-use crate::execution::storage::{StorageError, Table, TableReader};
+use crate::execution::storage::TableReader;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
 use conclave_crypto::{mistake, reached};
@@ -43,7 +46,7 @@ impl Registry {
             return Ok(Reply::Denied(denial));
         }
         let fits = match self.seals.get(&generation.prefix) {
-            Some(seal) => Ok(Generation::load(&*view, &seal.prefix, seal.generation)?),
+            Some(seal) => Ok(stored_generation(&*view, &seal.prefix, seal.generation)?),
             None => self
                 .check_new_prefix(&*view, &generation.prefix, &generation.organization)?
                 .map(|()| None),
@@ -239,4 +242,18 @@ impl Registry {
             state.is_owner_in(&configuration.members, key, organization)
         })
     }
+}
+
+/// Reads a generation of a sealed prefix.
+///
+/// # Errors
+/// When the storage fails.
+pub fn stored_generation(
+    ledger: &dyn TableReader,
+    prefix: &str,
+    number: u32,
+) -> Result<Option<Signed<Generation>>, StorageError> {
+    let key = Generation::row_key(prefix, number);
+    let row = ledger.get(Table::Coordination, &key)?;
+    row.map(|row| ledger::parse(Table::Coordination, &key, &row)).transpose()
 }

@@ -1,12 +1,12 @@
 //! Two processes that inherit one session, in every order in which their requests can be executed, copies included.
 
 use super::*;
+use crate::common::kv::Transaction;
 use crate::common::message::RequestBody;
 use crate::common::rules::Rules;
 use crate::common::types::RequestNumber;
 use crate::common::version::ClusterVersion;
 use crate::execution::executor::fixture::{ADMIN, open_session, submit};
-use crate::execution::kv::Transaction;
 use crate::execution::memory_storage::MemoryStorage;
 use crate::execution::overlay::BlockView;
 use std::sync::Arc;

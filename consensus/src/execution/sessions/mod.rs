@@ -25,10 +25,11 @@
 use crate::common::message::{RequestKey, SignedRequest};
 use crate::common::outcome::Refusal;
 use crate::common::rules::Rules;
-use crate::common::types::{ClientId, Sequence, SessionId};
+use crate::common::table::{StorageError, Table};
+use crate::common::types::{ClientId, RequestPosition, Sequence, SessionId};
 use crate::common::wire;
 use crate::execution::state_machine::StateView;
-use crate::execution::storage::{Storage, StorageError, Table};
+use crate::execution::storage::Storage;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::{mistake, reached};
 use serde::{Deserialize, Serialize};
@@ -48,15 +49,6 @@ const HOT_RECORDS_MAX: usize = 262_144;
 
 const RECORD_BYTES: usize = 52;
 const HEAD_BYTES: usize = 20;
-
-/// A place in the ledger: the block, and the request in it. Ordered as executed.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct RequestPosition {
-    /// The block's height.
-    pub height: Sequence,
-    /// The request's index in the block, from 0.
-    pub index: u32,
-}
 
 /// The ledger's record of a client that has opened a session.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

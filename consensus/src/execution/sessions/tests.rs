@@ -1,10 +1,10 @@
 //! The session table against a model that implements the rules as simply as possible.
 
 use super::*;
+use crate::common::kv::Transaction;
 use crate::common::rules::Rules;
 use crate::common::version::ClusterVersion;
 use crate::execution::executor::fixture::{ADMIN, open_session, submit};
-use crate::execution::kv::Transaction;
 use crate::execution::memory_storage::MemoryStorage;
 use crate::execution::overlay::BlockView;
 use crate::execution::storage::{Durability, TableReader as _, WriteBatch};

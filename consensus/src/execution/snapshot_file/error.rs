@@ -1,6 +1,6 @@
 //! Why a snapshot cannot be used.
 
-use crate::execution::storage::StorageError;
+use crate::common::table::StorageError;
 use conclave_crypto::digest::Digest;
 use std::io;
 

@@ -1,9 +1,9 @@
 //! The records of a snapshot, written and read. The parent module has their bytes.
 
 use super::error::{SnapshotError, invalid};
+use crate::common::state_trie::replicated;
+use crate::common::table::Table;
 use crate::common::wire;
-use crate::execution::state_trie::replicated;
-use crate::execution::storage::Table;
 use conclave_crypto::digest::{Digest, digest};
 use serde::Serialize;
 use serde::de::DeserializeOwned;

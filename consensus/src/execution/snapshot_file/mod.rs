@@ -11,10 +11,10 @@
 //!
 //! | records, in this order | how many | content |
 //! |---|---|---|
-//! | target | 1 | header and certificate, as a [`TransferTarget`](super::staging::TransferTarget), wire; checksum |
+//! | target | 1 | header and certificate, as a [`TransferTarget`](crate::common::transfer_target::TransferTarget), wire; checksum |
 //! | ends of epochs | one for each epoch below the header's `next_epoch` | [`EpochEnd`](crate::common::message::EpochEnd), wire; checksum |
 //! | block | 1 where replicas sign nothing, otherwise none | [`StoredBlock`](super::ledger::StoredBlock), wire; checksum |
-//! | nodes of the trie, each before its children | as the nodes above say | [`Node`](super::state_trie::Node), as it is stored |
+//! | nodes of the trie, each before its children | as the nodes above say | [`Node`](crate::common::state_trie::Node), as it is stored |
 //! | rows, by table and key | as the top node says | table u8, key length u32, key, value |
 //!
 //! A checksum is `digest("snapshot-record", [the bytes before it])`. It finds damage in what no signature covers.

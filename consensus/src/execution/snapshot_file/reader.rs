@@ -5,13 +5,13 @@ use super::format::{self, RECORD_BYTES_MAX, Records};
 use crate::common::epoch_chain::{ChainError, EpochChain, EpochLink};
 use crate::common::membership::Genesis;
 use crate::common::message::{Change, EpochEnd};
+use crate::common::state_trie::{Node, Position, leaf_digest, value_digest};
+use crate::common::table::{StorageError, Table};
+use crate::common::transfer_target::TransferTarget;
 use crate::common::types::Sequence;
 use crate::common::version::ClusterVersion;
 use crate::execution::ledger::{BLOCK_BYTES_MAX, Chain, StoredBlock};
-use crate::execution::staging::TransferTarget;
 use crate::execution::staging::table::Expected;
-use crate::execution::state_trie::{Node, Position, leaf_digest, value_digest};
-use crate::execution::storage::{StorageError, Table};
 use conclave_crypto::digest::{Digest, Hasher};
 use std::io::Read;
 

@@ -2,18 +2,19 @@
 
 use super::format::{self, RECORD_BYTES_MAX, Records};
 use super::*;
-use crate::agreement::engine::Committed;
+use crate::common::decision::Committed;
+use crate::common::kv::Transaction;
 use crate::common::membership::Genesis;
 use crate::common::message::{Batch, BlockHeader, CheckpointCertificate, EpochEnd};
+use crate::common::table::Table;
+use crate::common::transfer_target::TransferTarget;
 use crate::common::types::{Epoch, ReplicaId, Sequence, Timestamp};
 use crate::common::wire;
 use crate::execution::executor::Executor;
 use crate::execution::executor::fixture::*;
-use crate::execution::kv::{KeyValueStore, Transaction};
+use crate::execution::kv::KeyValueStore;
 use crate::execution::ledger;
 use crate::execution::memory_storage::MemoryStorage;
-use crate::execution::staging::TransferTarget;
-use crate::execution::storage::Table;
 use conclave_crypto::digest::Digest;
 use std::sync::Arc;
 

@@ -2,12 +2,13 @@
 
 use super::format;
 use crate::common::message::EpochEnd;
+use crate::common::table::{StorageError, Table};
+use crate::common::transfer_target::TransferTarget;
 use crate::common::types::Epoch;
 use crate::execution::executor::Replay;
 use crate::execution::ledger::{self, LedgerHandle, StateAt, StoredBlock, epoch_end_key};
-use crate::execution::staging::TransferTarget;
 use crate::execution::state_machine::StateMachine;
-use crate::execution::storage::{Storage, StorageError, Table};
+use crate::execution::storage::Storage;
 use std::io::{self, Read};
 use std::ops::ControlFlow;
 

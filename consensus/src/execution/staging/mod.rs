@@ -9,7 +9,10 @@ pub(crate) mod row_list;
 pub(crate) mod sorted;
 mod swap;
 pub(crate) mod table;
-mod target;
 
 pub use swap::{Swap, SwapError, SwapStep};
-pub use target::{FetchNumber, TransferTarget};
+
+/// The number of a fetch, by which a ledger tells its fetches apart. A fetch begins when execution stops and ends when
+/// execution resumes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct FetchNumber(pub u64);

@@ -4,8 +4,10 @@
 //! [`LocalState`] hides that: under every position the own state is nothing, a stored node, or some leaves of a page
 //! higher up.
 
-use crate::execution::state_trie::{Child, Inner, Leaf, Node, Position, load};
-use crate::execution::storage::{Snapshot, StorageError};
+use crate::common::state_trie::{Child, Inner, Leaf, Node, Position};
+use crate::common::table::StorageError;
+use crate::execution::state_trie::load;
+use crate::execution::storage::Snapshot;
 use conclave_crypto::digest::Digest;
 
 /// The own state under one position, before it is read from the storage.

@@ -1,8 +1,9 @@
 //! Reading the staged nodes of a small subtree in one pass, since a swap needs them all.
 
 use super::table::{Expected, proven_node};
-use crate::execution::state_trie::{Node, Position};
-use crate::execution::storage::{Snapshot, StorageError, Table};
+use crate::common::state_trie::{Node, Position};
+use crate::common::table::{StorageError, Table};
+use crate::execution::storage::Snapshot;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 

@@ -2,8 +2,10 @@
 
 use super::sorted::{Covered, read_sorted, successor};
 use super::table::has_digest;
-use crate::execution::state_trie::{self, Leaf, Position, replicated};
-use crate::execution::storage::{Snapshot, StorageError, Table, WriteBatch};
+use crate::common::state_trie::{self, Leaf, Position, replicated};
+use crate::common::table::{StorageError, Table};
+use crate::execution::state_trie::root;
+use crate::execution::storage::{Snapshot, WriteBatch};
 use conclave_crypto::digest::Digest;
 use std::ops::ControlFlow;
 
@@ -146,7 +148,7 @@ pub(crate) fn seal(
 /// The two states between which a list leads. A swap replaces the top of the trie in its last batch, so these are the
 /// same when it is resumed.
 fn roots(reader: &dyn Snapshot, target: &Digest) -> Result<Vec<u8>, StorageError> {
-    Ok([*state_trie::root(reader)?.as_bytes(), *target.as_bytes()].concat())
+    Ok([*root(reader)?.as_bytes(), *target.as_bytes()].concat())
 }
 
 /// Deletes the list of an earlier transfer, if there is one. The values stay, since most are of use again.

@@ -1,6 +1,7 @@
 //! Reading many keys of a table in one pass.
 
-use crate::execution::storage::{Snapshot, StorageError, Table};
+use crate::common::table::{StorageError, Table};
+use crate::execution::storage::Snapshot;
 use std::ops::ControlFlow;
 
 /// After this many rows in a row that are not wanted, a new seek is cheaper than reading on.

@@ -16,12 +16,11 @@ use super::own_state::{LocalNode, LocalState};
 use super::read_ahead::StagedNodes;
 use super::row_list::ListCursor;
 use super::table::{Expected, is_value_of, staged_value_key};
-use super::target::TransferTarget;
+use crate::common::state_trie::{Leaf, Node, PAGE_LEAVES_MAX, Position, replicated, root_digest};
+use crate::common::table::{StorageError, Table};
+use crate::common::transfer_target::TransferTarget;
 use crate::common::wire;
-use crate::execution::state_trie::{
-    Leaf, Node, PAGE_LEAVES_MAX, Position, replicated, root_digest,
-};
-use crate::execution::storage::{Snapshot, StorageError, Table, Write, WriteBatch};
+use crate::execution::storage::{Snapshot, Write, WriteBatch};
 use conclave_crypto::digest::Digest;
 use std::sync::Arc;
 
@@ -315,7 +314,7 @@ impl Swap {
 }
 
 fn present(
-    children: &[Option<crate::execution::state_trie::Child>; 16],
-) -> impl Iterator<Item = (u8, crate::execution::state_trie::Child)> + '_ {
+    children: &[Option<crate::common::state_trie::Child>; 16],
+) -> impl Iterator<Item = (u8, crate::common::state_trie::Child)> + '_ {
     (0u8..).zip(children).filter_map(|(nibble, child)| child.map(|child| (nibble, child)))
 }

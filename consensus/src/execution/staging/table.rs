@@ -9,8 +9,9 @@
 //! | `k` | all listed rows are staged: this replica's root, the target's root, their number (u64 little endian) |
 //! | `s` | a swap has begun: its target, encoded |
 
-use crate::execution::state_trie::{Child, Leaf, Node, leaf_digest, root_digest, value_digest};
-use crate::execution::storage::{Snapshot, StorageError, Table};
+use crate::common::state_trie::{Child, Leaf, Node, leaf_digest, root_digest, value_digest};
+use crate::common::table::{StorageError, Table};
+use crate::execution::storage::Snapshot;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::mistake;
 

@@ -1,8 +1,7 @@
 //! Stored nodes of the trie, kept in memory. Paths are hashes, so every changed row lies in another page, and reading that
 //! page from the storage costs more than all the hashing.
 
-use super::Position;
-use super::node::{has_child, is_inner};
+use crate::common::state_trie::{Position, has_child, is_inner};
 use conclave_crypto::digest::Digest;
 
 /// Inner nodes down to this depth are kept whatever the budget, since a large update passes nearly all of them. They are at most

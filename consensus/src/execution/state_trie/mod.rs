@@ -1,29 +1,9 @@
-//! The state root: a 16-ary Merkle trie over every replicated table.
-//!
-//! A row of a table lies at the path `digest("state-path", [table name, key])`, 64 nibbles. The number of leaves under
-//! a prefix of a path decides which node is stored there:
-//! - no leaves: none,
-//! - up to 16: one *page*, which lists them,
-//! - more: one *inner* node with up to 16 children, one per next nibble.
-//!
-//! So the shape of the trie follows from its content alone, whatever the order and the batches of the changes were: a
-//! deletion collapses what an insertion split. All hashes are domain-separated:
-//!
-//! | hash  | over                                                                          |
-//! |-------|-------------------------------------------------------------------------------|
-//! | value | `digest("state-value", [value])`                                              |
-//! | leaf  | `digest("state-leaf", [table number, key, value digest])`                     |
-//! | page  | H("state-page" ‖ count u64 ‖ for each leaf, by path: path ‖ leaf digest)       |
-//! | inner | H("state-inner" ‖ for each of 16 children: count u64 ‖ hash, zeros when none) |
-//! | root  | H("state-root" ‖ count u64 ‖ hash of the top node, zeros when none)           |
+//! Keeps the [state trie](crate::common::state_trie) in the storage, and up to date.
 //!
 //! Nodes are stored in [`Table::Trie`] under `n` and their prefix, one byte per nibble, so that a
 //! subtree is one range. A parent holds its children's hashes and counts: an update reads and writes
 //! each node on a changed path once and touches nothing else, and the number of leaves says when an
 //! inner node collapses.
-//!
-//! An attacker who searches for keys until their paths share d nibbles spends 16^d hashes to make one path d nodes
-//! long; the depth is at most 64, and so is the recursion here.
 //!
 //! Why not a trie off the shelf: `jmt` is the nearest. Its nodes carry the version that wrote them,
 //! so that each update of a key writes a new leaf with its value, a new node per level, and an index
@@ -35,26 +15,23 @@
 //! programs, and show only that this trie is not the slower one.
 
 mod cache;
-mod node;
-mod proof;
+mod proving;
 mod rebuild;
 #[cfg(test)]
 mod tests;
 mod update;
 
 pub(crate) use cache::NodeCache;
-pub use node::{Child, Inner, Leaf, Node, NodeError, PAGE_LEAVES_MAX, Position};
-pub use proof::{ProofError, TrieProof, prove};
+pub use proving::prove;
 pub use rebuild::{differences, first_difference, root_of_tables};
 pub use update::update;
 pub(crate) use update::update_cached;
 
-use crate::execution::storage::{Snapshot, StorageError, Table};
-use conclave_crypto::digest::{Digest, Hasher, digest};
+use crate::common::state_trie::{Node, Position, path, root_digest, value_digest};
+use crate::common::table::{StorageError, Table};
+use crate::execution::storage::Snapshot;
+use conclave_crypto::digest::Digest;
 use serde::{Deserialize, Serialize};
-
-/// Nibbles of a path.
-pub const DEPTH_MAX: usize = 64;
 
 /// A row that changed since the trie was last updated, as [`Table::Dirty`] keeps it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -83,33 +60,6 @@ impl DirtyLeaf {
     }
 }
 
-/// The path of a row in the trie.
-#[must_use]
-pub fn path(table: Table, key: &[u8]) -> Digest {
-    digest("state-path", &[table.name().as_bytes(), key])
-}
-
-/// The digest of a row's value, which goes into the leaf's digest.
-#[must_use]
-pub fn value_digest(value: &[u8]) -> Digest {
-    digest("state-value", &[value])
-}
-
-/// The digest of a leaf, which covers the row's table, key and value.
-#[must_use]
-pub fn leaf_digest(table: u8, key: &[u8], value: &Digest) -> Digest {
-    digest("state-leaf", &[&[table], key, value.as_bytes()])
-}
-
-/// The root of a trie with this top node.
-#[must_use]
-pub fn root_digest(top: Option<Child>) -> Digest {
-    let top = top.unwrap_or_default();
-    let mut hasher = Hasher::new("state-root");
-    hasher.update_u64(top.count).update(top.hash.as_bytes());
-    hasher.finish()
-}
-
 /// The root of the stored trie.
 ///
 /// # Errors
@@ -117,12 +67,6 @@ pub fn root_digest(top: Option<Child>) -> Digest {
 pub fn root(reader: &dyn Snapshot) -> Result<Digest, StorageError> {
     let top = load(reader, &Position::default())?;
     Ok(root_digest(top.as_ref().map(Node::summary)))
-}
-
-/// The replicated table of this number.
-#[must_use]
-pub fn replicated(table: u8) -> Option<Table> {
-    Table::REPLICATED.into_iter().find(|other| *other as u8 == table)
 }
 
 /// The stored node at a position.

@@ -1,9 +1,13 @@
 //! The root computed from the tables alone, for checks that trust no stored node.
 
-use super::node::{nibble_of, page_summary};
-use super::{Child, Inner, PAGE_LEAVES_MAX, leaf_digest, path, root_digest, value_digest};
-use super::{DirtyLeaf, Node, Position, load, replicated};
-use crate::execution::storage::{Snapshot, StorageError, Table};
+use super::{DirtyLeaf, load};
+use crate::common::state_trie::node::page_summary;
+use crate::common::state_trie::{
+    Child, Inner, Node, PAGE_LEAVES_MAX, Position, leaf_digest, nibble_of, path, replicated,
+    root_digest, value_digest,
+};
+use crate::common::table::{StorageError, Table};
+use crate::execution::storage::Snapshot;
 use conclave_crypto::digest::Digest;
 
 /// Rows read at a time.

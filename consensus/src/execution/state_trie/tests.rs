@@ -2,6 +2,7 @@
 //! built again from the tables.
 
 use super::*;
+use crate::common::state_trie::TrieProof;
 use crate::execution::memory_storage::MemoryStorage;
 use crate::execution::storage::counting::CountingStorage;
 use crate::execution::storage::{Durability, Storage, TableReader, WriteBatch};

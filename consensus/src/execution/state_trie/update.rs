@@ -1,9 +1,11 @@
 //! Applying changes: one pass down the changed paths and up again.
 
-use super::node::nibble_of;
-use super::{Child, DirtyLeaf, Inner, Leaf, Node, NodeCache, PAGE_LEAVES_MAX, Position};
-use super::{leaf_digest, load, load_child, root_digest};
-use crate::execution::storage::{Snapshot, StorageError, Table, WriteBatch};
+use super::{DirtyLeaf, NodeCache, load, load_child};
+use crate::common::state_trie::{
+    Child, Inner, Leaf, Node, PAGE_LEAVES_MAX, Position, leaf_digest, nibble_of, root_digest,
+};
+use crate::common::table::{StorageError, Table};
+use crate::execution::storage::{Snapshot, WriteBatch};
 use conclave_crypto::digest::Digest;
 use std::collections::VecDeque;
 

@@ -1,12 +1,12 @@
 //! An in-memory storage that counts reads, so that tests can check bounds on work without a clock.
 
-use super::{
-    Durability, Entry, Snapshot, Storage, StorageError, Table, TableReader, Visitor, WriteBatch,
-};
+use super::{Durability, Entry, Snapshot, Storage, TableReader, Visitor, WriteBatch};
+use crate::common::table::{StorageError, Table};
 use crate::execution::memory_storage::MemoryStorage;
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 
 /// Counts the rows that are shown without a copy, the rows that are copied, and the removed rows that a visit passes: a

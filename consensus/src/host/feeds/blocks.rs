@@ -1,11 +1,12 @@
 //! Finds the changes of a revision for a feed: in memory if they are recent, and else in the changelog.
 
+use crate::common::kv::call::Revision;
+use crate::common::table::StorageError;
 use crate::common::types::ClientId;
 use crate::execution::changelog::{self, BlockChanges, ReadError};
 use crate::execution::kv::Revisions;
-use crate::execution::kv::call::Revision;
 use crate::execution::ledger::LedgerHandle;
-use crate::execution::storage::{Storage, StorageError};
+use crate::execution::storage::Storage;
 use crate::host::{Debts, Offence};
 use conclave_crypto::mistake;
 use parking_lot::Mutex;

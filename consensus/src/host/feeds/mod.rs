@@ -12,12 +12,13 @@ use super::Offence;
 use crate::clients::frames::feed_wire::{
     CREDIT_BYTES, Change, Demand, FeedId, Filter, Report, Request, UNREPORTED_MAX, start_of,
 };
+use crate::common::kv::call::{Position, Revision};
+use crate::common::table::StorageError;
 use crate::common::types::ClientId;
 use crate::common::wire::FRAME_BYTES_MAX;
 use crate::execution::changelog::{self, BlockChanges, ReadError};
-use crate::execution::kv::call::{Position, Revision};
 use crate::execution::ledger::LedgerHandle;
-use crate::execution::storage::{Storage, StorageError};
+use crate::execution::storage::Storage;
 use blocks::Blocks;
 use std::collections::BTreeMap;
 use std::sync::Arc;

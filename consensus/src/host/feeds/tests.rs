@@ -1,9 +1,9 @@
 use super::*;
 use crate::clients::frames::feed_wire::{FEEDS_MAX, HEARTBEAT_MS};
+use crate::common::kv::Transaction;
+use crate::common::kv::call::{Call, Delete, KeyRange, Op, Put, Txn};
 use crate::execution::executor::fixture::{ADMIN, counted, key};
 use crate::execution::executor::switched::Store;
-use crate::execution::kv::Transaction;
-use crate::execution::kv::call::{Call, Delete, KeyRange, Op, Put, Txn};
 use crate::execution::memory_storage::MemoryStorage;
 use std::sync::atomic::Ordering::Relaxed;
 

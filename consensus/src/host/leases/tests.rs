@@ -1,18 +1,19 @@
 //! The timers on a real ledger, and the voter on the statuses of an engine.
 
 use super::*;
-use crate::agreement::engine::{EngineStatus, ReplicaRole};
 use crate::clients::frames::lease_timers::TimerQuery;
+use crate::common::engine_status::{EngineStatus, ReplicaRole};
+use crate::common::kv::call::{LeaseCall, LeaseId};
 use crate::common::message::SignedRequest;
 use crate::common::outcome::Found;
 use crate::common::quorum::Faults;
 use crate::common::roster::Roster;
+use crate::common::table::Table;
 use crate::common::types::{Epoch, ReplicaId, Sequence, Timestamp};
 use crate::common::wire;
 use crate::execution::executor::fixture::{ADMIN, genesis, key, open};
-use crate::execution::kv::call::{LeaseCall, LeaseId};
 use crate::execution::leases::fixture::Leasing;
-use crate::execution::storage::{Table, TableReader};
+use crate::execution::storage::TableReader;
 use crate::host::Notices;
 use conclave_crypto::digest::Digest;
 use std::sync::Arc;

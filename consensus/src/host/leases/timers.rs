@@ -12,17 +12,18 @@
 
 use super::LeaseNews;
 use crate::clients::frames::lease_timers::TimerQuery;
+use crate::common::kv::call::LeaseId;
+use crate::common::kv::lease_vote::Vote;
 use crate::common::outcome::{Found, State};
 use crate::common::size::LARGE_BYTES;
-use crate::common::types::Sequence;
+use crate::common::table::{StorageError, Table};
+use crate::common::types::{RequestPosition, Sequence};
 use crate::common::wire;
 use crate::execution::executor::Executor;
-use crate::execution::kv::call::LeaseId;
-use crate::execution::leases::{Record, Vote};
+use crate::execution::leases::Record;
 use crate::execution::ledger::{parse, read};
-use crate::execution::sessions::RequestPosition;
 use crate::execution::state_machine::StateMachine;
-use crate::execution::storage::{Durability, Storage, StorageError, Table, WriteBatch};
+use crate::execution::storage::{Durability, Storage, WriteBatch};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::mistake;
 use std::collections::{BTreeMap, BTreeSet};

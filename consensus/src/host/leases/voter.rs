@@ -5,11 +5,11 @@
 //! the renewals.
 
 use super::LeaseNews;
-use crate::agreement::engine::{EngineStatus, ReplicaRole};
+use crate::common::engine_status::{EngineStatus, ReplicaRole};
+use crate::common::kv::lease_vote::Vote;
 use crate::common::message::SignedRequest;
 use crate::common::roster::Roster;
 use crate::common::types::{Epoch, RequestNumber, SessionId, Timestamp};
-use crate::execution::leases::Vote;
 use crate::host::Notices;
 use conclave_crypto::mistake;
 use std::sync::Arc;

@@ -1,11 +1,12 @@
 use super::*;
-use crate::agreement::engine::Committed;
+use crate::common::decision::Committed;
+use crate::common::kv::Transaction;
 use crate::common::message::{Batch, Change};
 use crate::common::types::Timestamp;
 use crate::execution::executor::Replay;
 use crate::execution::executor::fixture::{self, ADMIN, Ledger, genesis};
 use crate::execution::executor::switched::switch;
-use crate::execution::kv::{KeyValueStore, Transaction};
+use crate::execution::kv::KeyValueStore;
 use crate::execution::ledger::{Verified, execute_again, verify};
 use crate::execution::memory_storage::MemoryStorage;
 use crate::execution::storage::{Durability, TableReader as _, WriteBatch};

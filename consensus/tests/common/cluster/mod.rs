@@ -19,7 +19,10 @@ use crate::common::Ledger;
 use crate::common::driver::{Driver, Gated, Journal, PendingWrites, journal_of};
 use crate::common::fixture::{EPOCH_MS, TICK_MS, client_key, genesis, limits, request};
 use crate::common::start::{Start, Startable};
-use conclave_consensus::agreement::engine::{Committed, Engine, Evidence, Input, Suspicion, To};
+use conclave_consensus::agreement::engine::{Engine, Input, To};
+use conclave_consensus::agreement::evidence::Evidence;
+use conclave_consensus::common::decision::Committed;
+use conclave_consensus::common::engine_status::Suspicion;
 
 use conclave_consensus::common::dispute::Dispute;
 use conclave_consensus::common::membership::{Genesis, Limits};

@@ -3,7 +3,8 @@
 use super::{Cluster, Clustered, Event};
 use crate::common::Ledger;
 use crate::common::driver::truncate;
-use conclave_consensus::agreement::engine::{Committed, Input, RUN_BLOCKS, RUN_BYTES, To};
+use conclave_consensus::agreement::engine::{Input, To};
+use conclave_consensus::common::decision::{Committed, RUN_BLOCKS, RUN_BYTES};
 use conclave_consensus::common::types::{ReplicaId, Sequence};
 use conclave_consensus::host::{BackgroundTask, LedgerTask, ReplicaEvent, ReplicaOutput};
 use std::sync::Arc;

@@ -1,11 +1,10 @@
 //! Calls and ordered queries of applications in `ledger show` and `ledger export`.
 
 use conclave_consensus::clients::call_json::{bytes, merged};
-use conclave_consensus::common::message::SignedRequest;
+use conclave_consensus::common::applications::{Answer, Kind, Request, Write};
+use conclave_consensus::common::message::{BlockResult, SignedRequest};
 use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::wire;
-use conclave_consensus::execution::applications::{Answer, Kind, Request, Write};
-use conclave_consensus::execution::ledger::BlockResult;
 use serde_json::{Value, json};
 
 /// The readable form of a request that was executed as an application's, and of its result. JSON of clients and

@@ -3,20 +3,24 @@
 use super::extended::Ledger;
 use super::{Home, Output, applications, calls, governance, height, print, unreadable};
 use crate::commands::{CommandError, incomplete, tell};
-use conclave_config::{CommitCertificateText, ExitCode, Protocol, date};
+use conclave_config::{ExitCode, date};
 use conclave_consensus::clients::call_json::{bytes, merged};
+use conclave_consensus::common::commit_proof::CommitCertificateText;
+use conclave_consensus::common::kv::{
+    Answer, Compare, KeyValue, Operation, OperationResult, Target, Transaction,
+};
 use conclave_consensus::common::message::{
-    BlockHeader, Change, CheckpointCertificate, RequestBody, SignedRequest,
+    BlockHeader, BlockResult, Change, CheckpointCertificate, RequestBody, SignedRequest,
 };
 use conclave_consensus::common::outcome::Outcome;
+use conclave_consensus::common::protocols::Protocol;
+use conclave_consensus::common::table::Table;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::common::wire;
-use conclave_consensus::execution::kv::{Answer, Compare, KeyValue, Operation, OperationResult};
-use conclave_consensus::execution::kv::{Target, Transaction};
 use conclave_consensus::execution::ledger::{
-    BlockResult, StoredBlock, certificate, floor, header, stable_certificate, stored_block,
+    StoredBlock, certificate, floor, header, stable_certificate, stored_block,
 };
-use conclave_consensus::execution::storage::{Table, TableReader as _};
+use conclave_consensus::execution::storage::TableReader as _;
 use data_encoding::{BASE64, HEXLOWER};
 use serde_json::{Value, json};
 use std::io::Write;

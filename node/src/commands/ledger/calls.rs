@@ -1,13 +1,11 @@
 //! Calls, and replicas' votes on leases, in `ledger show` and `ledger export`.
 
 use conclave_consensus::clients::call_json::{self, bytes};
-use conclave_consensus::common::message::SignedRequest;
+use conclave_consensus::common::kv::call::{Call, Implied, Reply};
+use conclave_consensus::common::kv::lease_vote::Vote;
+use conclave_consensus::common::message::{BlockResult, SignedRequest};
 use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::wire;
-use conclave_consensus::execution::kv::Implied;
-use conclave_consensus::execution::kv::call::{Call, Reply};
-use conclave_consensus::execution::leases::Vote;
-use conclave_consensus::execution::ledger::BlockResult;
 use serde_json::{Value, json};
 
 /// The readable form of a request that was executed as a call or a vote, and of its result. Before the switch none was,

@@ -4,11 +4,10 @@ use super::extended::{Extension, Ledger};
 use super::{Home, Output, exit_code, fork, height, print, unreadable};
 use crate::commands::{ACCEPT_INCOMPLETE, CommandError, tell};
 use conclave_config::ExitCode;
+use conclave_consensus::common::table::{StorageError, Table};
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::ledger::{awaits_certified_state, damaged_row, floor};
-use conclave_consensus::execution::storage::{
-    StorageError, Table, TableReader as _, first_difference,
-};
+use conclave_consensus::execution::storage::{TableReader as _, first_difference};
 use serde_json::{Value, json};
 use std::io::Write;
 use std::path::Path;

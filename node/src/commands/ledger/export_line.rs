@@ -4,15 +4,16 @@
 //! block where they stand in the text.
 
 use super::block::{Block, EXPORT_VERSION};
-use conclave_config::CommitCertificateText;
 use conclave_consensus::clients::json_comparison::compare;
 use conclave_consensus::common::bundle::BundlePath;
+use conclave_consensus::common::commit_proof::CommitCertificateText;
 use conclave_consensus::common::message::{
-    Batch, BlockHeader, Change, CheckpointCertificate, Configure, Rejoin, SignedRequest,
+    Batch, BlockHeader, BlockResult, Change, CheckpointCertificate, Configure, Rejoin,
+    SignedRequest,
 };
 use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, Timestamp};
 use conclave_consensus::common::version::Switch;
-use conclave_consensus::execution::ledger::{BlockResult, StoredBlock};
+use conclave_consensus::execution::ledger::StoredBlock;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::{Signature, Signed};
 use data_encoding::BASE64;

@@ -9,14 +9,15 @@ use conclave_config::ExitCode;
 use conclave_consensus::agreement::journaled::{Journaled, JournaledBatch, Standing, candidates};
 use conclave_consensus::common::message::LedgerTip;
 use conclave_consensus::common::roster::Roster;
+use conclave_consensus::common::table::{StorageError, Table};
 use conclave_consensus::common::types::{ReplicaId, Sequence};
 use conclave_consensus::execution::executor::Executor;
 use conclave_consensus::execution::ledger::{awaits_certified_state, stored_block};
 use conclave_consensus::execution::own_snapshot::OwnSnapshot;
 use conclave_consensus::execution::snapshot_file::SnapshotWriter;
-use conclave_consensus::execution::storage::{StorageError, Table, TableReader as _};
-use conclave_crypto::Digest;
-use conclave_crypto::SecretKey;
+use conclave_consensus::execution::storage::TableReader as _;
+use conclave_consensus::host::journals;
+use conclave_crypto::{Digest, SecretKey};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -163,7 +164,8 @@ impl<'a> Extension<'a> {
         let members = self.executor.registry().membership();
         self.slots.get(&self.height().next())?.iter().find(|batch| {
             batch.committed.epoch == members.epoch
-                && self.home.protocol.verify_journaled(&self.cluster, members, batch).is_ok()
+                && journals::verify_journaled(self.home.protocol, &self.cluster, members, batch)
+                    .is_ok()
         })
     }
 }
@@ -233,7 +235,7 @@ impl Home {
         let records = self.journal().map_err(|error| error.without_advice())?.records;
         let mut extension = Extension::of(self, Arc::clone(ledger)).map_err(text)?;
         let tip = extension.tip().map_err(text)?;
-        let journal = self.protocol.journaled(records, &tip)?;
+        let journal = journals::journaled(self.protocol, records, &tip)?;
         let dropped = journal.decided_through;
         extension.take(vec![journal]);
         extension.execute(false).map_err(text)?;

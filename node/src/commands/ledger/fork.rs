@@ -3,13 +3,15 @@
 use super::extended::Ledger;
 use super::{Home, unreadable};
 use crate::commands::{CommandError, unwritable};
-use conclave_config::{Attribution, CommitCertificateText};
+use conclave_config::Attribution;
 use conclave_consensus::agreement::evidence::{Evidence, EvidenceFile};
 use conclave_consensus::agreement::statements::certificate::CommitCertificate;
+use conclave_consensus::common::commit_proof::CommitCertificateText;
 use conclave_consensus::common::epoch_chain::{EpochChain, EpochLink};
+use conclave_consensus::common::table::{StorageError, Table};
 use conclave_consensus::common::types::{Epoch, Sequence};
 use conclave_consensus::execution::ledger::epoch_ends;
-use conclave_consensus::execution::storage::{StorageError, Table, TableReader as _};
+use conclave_consensus::execution::storage::TableReader as _;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -77,7 +79,8 @@ fn why_unproven(
             )
         }
         Some(_) => {
-            let view = conclave_config::Algorithm::of(&home.genesis).view_or_term();
+            let view =
+                conclave_consensus::common::protocols::Algorithm::of(&home.genesis).view_or_term();
             format!(
                 "block {height} was decided in two {view}s, and a correct replica may vote in each"
             )

@@ -1,11 +1,10 @@
 //! Requests of governance in `ledger show` and `ledger export`.
 
 use super::applications;
-use conclave_consensus::common::message::SignedRequest;
+use conclave_consensus::common::message::{BlockResult, SignedRequest};
 use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::governance::{Operation, Reply, extended};
-use conclave_consensus::execution::ledger::BlockResult;
 use serde::Serialize;
 use serde_json::{Value, json};
 

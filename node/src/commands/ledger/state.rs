@@ -7,13 +7,14 @@ use crate::commands::{CommandError, tell};
 use conclave_config::ExitCode;
 use conclave_config::saved_seal::SavedSeal;
 use conclave_consensus::clients::call_json::bytes;
+use conclave_consensus::common::kv::Row;
+use conclave_consensus::common::table::{StorageError, Table};
 use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::governance::seals::{Generation, Seal};
+use conclave_consensus::execution::governance::seals::Seal;
 use conclave_consensus::execution::governance::takeover::TAKEOVERS_SEARCHED;
-use conclave_consensus::execution::kv::Row;
 use conclave_consensus::execution::ledger::awaits_certified_state;
-use conclave_consensus::execution::registry::Registry;
-use conclave_consensus::execution::storage::{Storage, StorageError, Table, TableReader};
+use conclave_consensus::execution::registry::{Registry, stored_generation};
+use conclave_consensus::execution::storage::{Storage, TableReader};
 use conclave_crypto::Digest;
 use serde_json::Value;
 use std::io::Write;
@@ -131,7 +132,7 @@ pub(in crate::commands) fn seal_lines(
             location: format!("generation {number} of {:?}", seal.prefix),
             reason: "it is missing".to_owned(),
         };
-        let generation = Generation::load(tables, &seal.prefix, number)?.ok_or_else(missing)?;
+        let generation = stored_generation(tables, &seal.prefix, number)?.ok_or_else(missing)?;
         next = generation.value.last_before_takeover();
         lines.push(SavedSeal::new(cluster, generation).line());
     }

@@ -9,6 +9,7 @@ use conclave_consensus::agreement::journaled::Journaled;
 use conclave_consensus::common::message::LedgerTip;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::ledger::header;
+use conclave_consensus::host::journals;
 use conclave_crypto::digest::Digest;
 use std::path::Path;
 
@@ -68,7 +69,7 @@ impl<'a> Survivor<'a> {
 
     /// Hands over what the journal holds beyond the chosen ledger.
     pub(super) fn read_journal(&mut self, tip: &LedgerTip) -> Option<Journaled> {
-        let read = self.home.protocol.journaled(self.records.take()?, tip);
+        let read = journals::journaled(self.home.protocol, self.records.take()?, tip);
         let journal = read.map_err(|reason| self.journal_fault = Some(reason)).ok()?;
         if !journal.has_all_votes {
             self.journal_fault =

@@ -9,10 +9,12 @@ use crate::storage::Kind;
 use crate::storage::place::is_vacant;
 use conclave_config::ExitCode;
 use conclave_config::home::members_file::MembersFile;
-use conclave_config::home::restoring::{self, Adopted};
-use conclave_consensus::common::types::ReplicaId;
+use conclave_consensus::agreement::raft::Adopted;
+use conclave_consensus::common::types::{ReplicaId, Timestamp};
+use conclave_consensus::host::restoring;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
 
 /// Changes nothing until every pack has been read. The journal comes last, so an interrupted command can be repeated.
 pub(super) fn run(
@@ -45,7 +47,8 @@ pub(super) fn run(
     if journals.is_empty() {
         return Err(refusal("no pack has a journal; see `conclave-node recover`"));
     }
-    let adopted = restoring::adopt(&home.genesis, home.replica, journals).map_err(refusal)?;
+    let now = Timestamp(UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64);
+    let adopted = restoring::adopt(&home.genesis, home.replica, journals, now).map_err(refusal)?;
     let (source, last) = (survivors[adopted.source].0.display(), adopted.last);
     let refuse_beyond = |place: &Path, block: &LastBlock, giving_up: &str| {
         // A ledger executes only committed entries.

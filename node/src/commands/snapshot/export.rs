@@ -8,14 +8,13 @@ use crate::commands::{CommandError, create_output, unwritable};
 use crate::new_file::NewFile;
 use conclave_config::program::streams::{Destination, is_standard_output};
 use conclave_consensus::common::membership::Genesis;
+use conclave_consensus::common::table::{StorageError, Table};
 use conclave_consensus::common::wire;
 use conclave_consensus::execution::governance::seals::{GENERATION_ROWS, Generation};
 use conclave_consensus::execution::memory_storage::MemoryStorage;
 use conclave_consensus::execution::registry::Registry;
 use conclave_consensus::execution::snapshot_file::{Part, Summary};
-use conclave_consensus::execution::storage::{
-    Durability, Entry, Storage as _, StorageError, Table, WriteBatch,
-};
+use conclave_consensus::execution::storage::{Durability, Entry, Storage as _, WriteBatch};
 use conclave_crypto::{Digest, Signed};
 use std::collections::BTreeMap;
 use std::fs::File;

@@ -1,10 +1,9 @@
 //! `snapshot save`: takes a snapshot from the running replica or from its files, and checks it while it is written.
 
 use super::{Facts, describe};
-use crate::commands::create_output;
 use crate::commands::ledger::{Extension, Home, unreadable};
 use crate::commands::snapshot_input::{BUFFER_BYTES, fault, progress_bar, secret};
-use crate::commands::{CommandError, incomplete, own_replica, unwritable};
+use crate::commands::{CommandError, create_output, incomplete, own_replica, unwritable};
 use crate::http::order::Order;
 use crate::http::snapshot::{DECIDED_HEADER, PATH, READY_HEADER, Request, STALL_MAX};
 use crate::new_file::NewFile;
@@ -14,6 +13,7 @@ use conclave_config::home::node_config::NodeHome;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::execution::ledger::awaits_certified_state;
 use conclave_consensus::execution::snapshot_file::{self, Chunks, Part, SnapshotError};
+use conclave_consensus::host::journals;
 use indicatif::DecimalBytes;
 use serde_json::json;
 use std::io::{self, BufReader, Read, Write};
@@ -119,7 +119,10 @@ fn stopped(home: &Home) -> Result<Source, CommandError> {
     let tip = extension.tip()?;
     let writer = extension.snapshot(&ledger).map_err(unreadable)?.ok_or_else(uncertified)?;
     // A journal that cannot be read names no further block; the result says in any case that others may have some.
-    let journal = home.journal().ok().and_then(|it| home.protocol.journaled(it.records, &tip).ok());
+    let journal = home
+        .journal()
+        .ok()
+        .and_then(|it| journals::journaled(home.protocol, it.records, &tip).ok());
     extension.take(journal.into_iter().collect());
     let last_block = extension.last_left().unwrap_or(tip.height);
     let bytes = Box::new(Chunks::new(writer));

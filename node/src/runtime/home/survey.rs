@@ -4,9 +4,10 @@ use crate::runtime::home_report::Findings;
 use crate::storage::RocksStorage;
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::message::{Change, EpochEnd};
+use conclave_consensus::common::table::{StorageError, Table};
 use conclave_consensus::execution::executor::unfinished_recovery;
 use conclave_consensus::execution::ledger::LedgerHandle;
-use conclave_consensus::execution::storage::{StorageError, Table, TableReader};
+use conclave_consensus::execution::storage::TableReader;
 use std::ops::ControlFlow;
 
 /// The ends of epochs, and the rows and their bytes, that one step reads at most.

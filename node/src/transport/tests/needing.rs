@@ -1,8 +1,8 @@
 //! An engine of which the mesh sees only the messages.
 
-use conclave_consensus::agreement::engine::{
-    Committed, DecodeContext, Effect, Engine, EngineStatus, Input, Record, Reject,
-};
+use conclave_consensus::agreement::engine::{DecodeContext, Effect, Engine, Input, Record, Reject};
+use conclave_consensus::common::decision::Committed;
+use conclave_consensus::common::engine_status::EngineStatus;
 use conclave_consensus::common::membership::Membership;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::versions::Capability;

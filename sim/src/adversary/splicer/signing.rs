@@ -4,12 +4,11 @@
 use crate::adversary::TraitorContext;
 use crate::random::Random;
 use crate::structure::{Structure, decode};
-use conclave_consensus::agreement::pbft::message::{NewView, Sealed, ViewChange, Vote};
-use conclave_consensus::common::message::{
-    Attestation, BlockReplies, CheckpointVote, Rejoin, kind,
-};
+use conclave_consensus::agreement::statements::certificate::Vote;
+use conclave_consensus::agreement::statements::view_change::{NewView, Sealed, ViewChange};
+use conclave_consensus::common::message::{Attestation, BlockReplies, CheckpointVote, Rejoin};
 use conclave_consensus::common::version::Consent;
-use conclave_consensus::common::wire;
+use conclave_consensus::common::{kind, wire};
 use conclave_crypto::signature::Signed;
 use serde::Serialize;
 use serde::de::DeserializeOwned;

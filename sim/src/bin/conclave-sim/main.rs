@@ -3,7 +3,7 @@
 use clap::{Parser, Subcommand};
 use conclave_config::print_line;
 use conclave_config::program::output;
-use conclave_config::{Algorithm, Protocol};
+use conclave_consensus::common::protocols::{Algorithm, Protocol};
 use conclave_sim::adversary::{self, catalogue};
 use conclave_sim::application::Workload;
 use conclave_sim::check::Violation;
@@ -17,10 +17,9 @@ use conclave_sim::plan::unequal::Unequal;
 use conclave_sim::plan::{
     Attackers, Options, Plan, RunKind, StoryChoice, Switch, protocol_arguments,
 };
-use conclave_sim::run;
-use conclave_sim::scenario;
 use conclave_sim::twins::choice::{Scenario, Space};
-use conclave_sim::twins::{self, hunt::Which};
+use conclave_sim::twins::hunt::Which;
+use conclave_sim::{run, scenario, twins};
 use indicatif::{ProgressBar, ProgressStyle};
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -103,7 +102,7 @@ enum Command {
         #[arg(long, value_name = "NAME", value_parser = mistake)]
         only: Option<&'static Mistake>,
         /// Only the mistakes that are searched for with this protocol
-        #[arg(long, conflicts_with = "only")]
+        #[arg(long, conflicts_with = "only", value_parser = conclave_config::protocol::parse)]
         protocol: Option<Algorithm>,
         /// Only one of several equal parts of the mistakes, such as 3/8
         #[arg(long, value_name = "K/N", conflicts_with = "only")]
@@ -175,7 +174,7 @@ struct Setting {
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=31))]
     replicas: Option<u16>,
     /// The protocol of the replicas
-    #[arg(long, default_value_t)]
+    #[arg(long, default_value_t, value_parser = conclave_config::protocol::parse)]
     protocol: Algorithm,
     /// Who attacks: the name of an attack, `random` or `none`
     #[arg(long, default_value = "random", value_parser = attackers)]

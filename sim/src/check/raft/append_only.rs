@@ -4,7 +4,7 @@
 use super::super::{Check, Fact, Roles};
 use super::{LAST, Logs};
 use conclave_consensus::agreement::engine::JournalKey;
-use conclave_consensus::agreement::engine::ReplicaRole;
+use conclave_consensus::common::engine_status::ReplicaRole;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::common::wire;
 use std::collections::BTreeMap;

@@ -3,7 +3,7 @@
 
 use super::super::{Check, Fact, Roles};
 use super::{Log, Logs};
-use conclave_consensus::agreement::raft::verify_proof;
+use conclave_consensus::common::commit_proof::verify_proof;
 use conclave_consensus::common::types::{Sequence, Term};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -69,7 +69,7 @@ mod tests {
     use super::super::super::testing::{roles, status};
     use super::super::testing::entries;
     use super::*;
-    use conclave_consensus::agreement::engine::Committed;
+    use conclave_consensus::common::decision::Committed;
     use conclave_consensus::common::message::Batch;
     use conclave_consensus::common::types::Epoch;
     use conclave_consensus::common::wire;

@@ -4,9 +4,9 @@
 
 use super::super::{Check, Fact, Roles};
 use crate::engine::AnyMessage;
-use conclave_consensus::agreement::raft::family::Relative;
 use conclave_consensus::agreement::raft::family::message::Succession;
 use conclave_consensus::agreement::raft::message::Message;
+use conclave_consensus::common::protocols::Relative;
 use conclave_consensus::common::types::Term;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -38,7 +38,7 @@ impl Check for StateMachineSafety {
 mod tests {
     use super::super::super::testing::roles;
     use super::*;
-    use conclave_consensus::agreement::engine::Committed;
+    use conclave_consensus::common::decision::Committed;
     use conclave_consensus::common::message::Batch;
     use conclave_consensus::common::types::Epoch;
     use std::sync::Arc;

@@ -1,9 +1,9 @@
 //! Applies the writes of owners and applications to the model. Their own checks judge whether these are allowed.
 
 use super::{Broken, RESULTS, Reference};
+use conclave_consensus::common::key_changes::KeyChange;
+use conclave_consensus::common::kv::call::{KeyRange, Revision};
 use conclave_consensus::execution::governance::{Motion, Operation, Reply, extended};
-use conclave_consensus::execution::kv::KeyChange;
-use conclave_consensus::execution::kv::call::{KeyRange, Revision};
 use conclave_crypto::digest::Digest;
 
 /// The bytes by which a module imports the function that emits an event.

@@ -3,14 +3,13 @@
 use super::{Broken, LEASES_LAST, RESULTS, Reference, Roles, TOKENS};
 use crate::engine::AnyMessage;
 use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::common::message::{BlockHeader, SignedRequest};
-use conclave_consensus::common::tagged;
-use conclave_consensus::common::types::{Epoch, ReplicaId};
-use conclave_consensus::execution::kv::call::{
+use conclave_consensus::common::kv::call::{
     KeyRange, LeaseId, LeaseResponse, Reply, Response, Revision,
 };
-use conclave_consensus::execution::leases::Vote;
-use conclave_consensus::execution::sessions::RequestPosition;
+use conclave_consensus::common::kv::lease_vote::Vote;
+use conclave_consensus::common::message::{BlockHeader, SignedRequest};
+use conclave_consensus::common::tagged;
+use conclave_consensus::common::types::{Epoch, ReplicaId, RequestPosition};
 use conclave_crypto::reached;
 
 impl Reference {

@@ -21,19 +21,18 @@ use self::rights::Rights;
 use super::entries::ClientEntries;
 use super::{Fact, Roles};
 use crate::structure::decode;
-use conclave_consensus::common::message::{Batch, BlockHeader, Change, SignedRequest};
-use conclave_consensus::common::outcome::{Outcome, Refusal};
-use conclave_consensus::common::types::{Epoch, Sequence};
-use conclave_consensus::common::{tagged, wire};
-use conclave_consensus::execution::governance::Motion;
-use conclave_consensus::execution::kv::call::{
+use conclave_consensus::common::key_changes::changes;
+use conclave_consensus::common::kv::call::{
     Call, CallError, KeyRange, LeaseResponse, Reply, Response,
 };
-use conclave_consensus::execution::kv::{
-    Answer, Compare, Operation, OperationResult, Relation, Target, Transaction, changes,
+use conclave_consensus::common::kv::{
+    Answer, Compare, Operation, OperationResult, Relation, Target, Transaction,
 };
-use conclave_consensus::execution::ledger::BlockResult;
-use conclave_consensus::execution::sessions::RequestPosition;
+use conclave_consensus::common::message::{Batch, BlockHeader, BlockResult, Change, SignedRequest};
+use conclave_consensus::common::outcome::{Outcome, Refusal};
+use conclave_consensus::common::types::{Epoch, RequestPosition, Sequence};
+use conclave_consensus::common::{tagged, wire};
+use conclave_consensus::execution::governance::Motion;
 use conclave_crypto::digest::Digest;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -8,7 +8,7 @@ use conclave_consensus::clients::frames::page_wire::{
     Page, PageBatch, PageQuery, PageReply, PageResult, Tip,
 };
 use conclave_consensus::clients::frames::read_batch::ReadResult;
-use conclave_consensus::execution::kv::call::{CallError, Entry, KeyRange, Revision};
+use conclave_consensus::common::kv::call::{CallError, Entry, KeyRange, Revision};
 
 /// The revision and the compaction that were decided at some time.
 #[derive(Clone, Copy, Debug, Default)]

@@ -1,9 +1,9 @@
 //! The writes that the [`Model`] permits a client. Every branch of a request counts, whichever would run.
 
 use super::model::Model;
+use conclave_consensus::common::kv::call::{KeyRange, Op};
+use conclave_consensus::common::kv::{Operation, Transaction};
 use conclave_consensus::common::membership::{ClientEntry, Limits, Role};
-use conclave_consensus::execution::kv::call::{KeyRange, Op};
-use conclave_consensus::execution::kv::{Operation, Transaction};
 use conclave_crypto::envelope::Envelope;
 
 /// A client, and the limits in force.

@@ -2,7 +2,7 @@
 
 use super::{Broken, EVENTS, Reference, Roles};
 use conclave_consensus::clients::client::watch::{Update, WatchOptions};
-use conclave_consensus::execution::kv::call::{Event, Revision};
+use conclave_consensus::common::kv::call::{Event, Revision};
 
 /// The position of one watch.
 #[derive(Clone, Debug)]

@@ -6,11 +6,11 @@
 use crate::random::Random;
 use conclave_consensus::clients::client::watch::WatchOptions;
 use conclave_consensus::clients::frames::page_wire::PageQuery;
-use conclave_consensus::execution::kv::call::{
+use conclave_consensus::common::kv::call::{
     Bounds, Compare, Delete, KeyRange, LeaseId, Op, Put, PutLease, Range, Revision, SortBy, Target,
     Txn,
 };
-use conclave_consensus::execution::kv::{self, Operation, Relation, Transaction};
+use conclave_consensus::common::kv::{self, Operation, Relation, Transaction};
 
 const KEYS: [&str; 6] = ["k/a", "k/b", "k/c", "k/d", "k/e", "w/a"];
 

@@ -32,12 +32,12 @@ use conclave_consensus::clients::frames::page_wire::Tip;
 use conclave_consensus::clients::lock::Claim;
 use conclave_consensus::clients::receipt::Receipt;
 use conclave_consensus::common::epoch_chain::EpochLink;
+use conclave_consensus::common::kv::call::{
+    Call, LeaseCall, LeaseId, LeaseResponse, Reply, Response, Revision,
+};
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::message::SignedRequest;
 use conclave_consensus::common::outcome::Outcome;
-use conclave_consensus::execution::kv::call::{
-    Call, LeaseCall, LeaseId, LeaseResponse, Reply, Response, Revision,
-};
 use std::collections::BTreeSet;
 
 /// The time to live of all leases, seconds. Replicas vote a second after it.

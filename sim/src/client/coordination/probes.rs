@@ -6,8 +6,8 @@ use crate::fabric::Fabric;
 use conclave_consensus::clients::client::client_core::Outgoing;
 use conclave_consensus::clients::frames::lease_timers::TimerQuery;
 use conclave_consensus::clients::frames::read_wire::{self, Consistency, Question};
+use conclave_consensus::common::kv::Transaction;
 use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::kv::Transaction;
 use std::sync::Arc;
 
 /// The least time between two probes, microseconds.

@@ -13,8 +13,8 @@ use conclave_consensus::clients::client::watch::{StreamId, WatchOptions};
 use conclave_consensus::clients::frames::page_wire::{PageBatch, PageQuery, PageReply, Tip};
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::common::epoch_chain::MemberKeys;
+use conclave_consensus::common::kv::call::{CallError, KeyRange};
 use conclave_consensus::common::wire;
-use conclave_consensus::execution::kv::call::{CallError, KeyRange};
 use conclave_crypto::reached;
 use std::collections::VecDeque;
 

@@ -6,8 +6,8 @@ use crate::fabric::Fabric;
 use crate::keys;
 use conclave_consensus::clients::lock::{Claim, Fence, TokenFile};
 use conclave_consensus::clients::receipt::Receipt;
+use conclave_consensus::common::kv::call::{Call, Op, Range, Revision, Txn};
 use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::execution::kv::call::{Call, Op, Range, Revision, Txn};
 
 /// The name of the lock, and the prefix of its keys.
 pub(super) const LOCK: (&[u8], &[u8]) = (b"k/lock", b"k/lock/");

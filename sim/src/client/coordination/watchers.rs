@@ -9,8 +9,8 @@ use conclave_consensus::clients::client::watch::{
     Action, Barrier, StreamId, Update, WatchId, WatchOptions, Watches,
 };
 use conclave_consensus::clients::frames::page_wire::Tip;
+use conclave_consensus::common::kv::call::Revision;
 use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::execution::kv::call::Revision;
 use conclave_crypto::reached;
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -4,9 +4,9 @@ use super::script::Course;
 use crate::fabric::End;
 use crate::node::Node;
 use crate::story::is_sound;
-use conclave_consensus::agreement::engine::EngineStatus;
 use conclave_consensus::agreement::statements::certificate::Statement;
 use conclave_consensus::agreement::tendermint::{Tendermint, proposer};
+use conclave_consensus::common::engine_status::EngineStatus;
 use conclave_consensus::common::types::{ReplicaId, Sequence, View};
 use std::collections::BTreeSet;
 

@@ -18,11 +18,11 @@ use conclave_consensus::clients::frames::page_wire::PageQuery;
 use conclave_consensus::clients::frames::read_wire::Consistency;
 use conclave_consensus::clients::receipt::Receipt;
 use conclave_consensus::common::epoch_chain::EpochChain;
+use conclave_consensus::common::kv::call::{KeyRange, Range, Revision};
+use conclave_consensus::common::kv::{Answer, OperationResult, Transaction};
 use conclave_consensus::common::membership::Genesis;
 use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::common::version::ClusterVersion;
-use conclave_consensus::execution::kv::call::{KeyRange, Range, Revision};
-use conclave_consensus::execution::kv::{Answer, OperationResult, Transaction};
 use std::sync::Arc;
 
 /// Client 0 stays on the first branch, and client 1 roams. Both demand the victim's word. Client 2 goes to the second branch.

@@ -12,7 +12,8 @@ mod result;
 mod summary;
 mod turn;
 
-use conclave_config::{Algorithm, ExitCode, shell_word};
+use conclave_config::{ExitCode, shell_word};
+use conclave_consensus::common::protocols::Algorithm;
 use conclave_consensus::common::quorum::Faults;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::json;

@@ -1,6 +1,6 @@
 //! The plan of a comparison: the protocols, the size of their clusters, and the numbers of clients.
 
-use conclave_config::Algorithm;
+use conclave_consensus::common::protocols::Algorithm;
 use conclave_consensus::common::quorum::Faults;
 use std::str::FromStr;
 
@@ -27,7 +27,8 @@ impl FromStr for Protocols {
                 "expected two to six protocols with commas between them, as in {example}"
             ));
         }
-        let protocol = |name: &str| name.parse::<Algorithm>().map_err(|error| error.to_string());
+        let protocol =
+            |name: &str| conclave_config::protocol::parse(name).map_err(|error| error.to_string());
         names.into_iter().map(protocol).collect::<Result<_, _>>().map(Self)
     }
 }

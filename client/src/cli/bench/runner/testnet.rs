@@ -1,10 +1,11 @@
 //! A new cluster of Conclave for one run, and its measurement under the load of `conclave bench`.
 
 use conclave_client_lib::Client;
+use conclave_config::ExitCode;
 use conclave_config::home::client_config::ClientHome;
 use conclave_config::home::consent_file::ConsentFile;
 use conclave_config::home::node_config::{NodeConfig, NodeHome};
-use conclave_config::{Algorithm, ExitCode};
+use conclave_consensus::common::protocols::Algorithm;
 use conclave_consensus::common::version::ClusterVersion;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};

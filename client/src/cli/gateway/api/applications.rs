@@ -8,7 +8,7 @@ use conclave_client_lib::applications::reason;
 use conclave_client_lib::internal::{check_idempotency_key, input_of};
 use conclave_client_lib::text::shown;
 use conclave_client_lib::{ApplicationError, Client, ClientError, GovernError, Replied};
-use conclave_consensus::execution::applications::{Failure, Kind};
+use conclave_consensus::common::applications::{Failure, Kind};
 use conclave_etcd::{OwnResponse, Route, WriteOutcome, position_text};
 use conclave_http::offload;
 use serde::Serialize;

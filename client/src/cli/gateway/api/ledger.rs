@@ -3,10 +3,8 @@
 use bytes::Bytes;
 use conclave_client_lib::browse::{Browser, HistoryCursor, HistoryOptions};
 use conclave_config::text::decode;
-use conclave_consensus::clients::receipt::AnyReceipt;
-use conclave_consensus::clients::receipt::Demand;
-use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::sessions::RequestPosition;
+use conclave_consensus::clients::receipt::{AnyReceipt, Demand};
+use conclave_consensus::common::types::{RequestPosition, Sequence};
 use conclave_verdict::Verified;
 use serde::de::IgnoredAny;
 use std::sync::Arc;

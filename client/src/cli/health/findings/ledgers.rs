@@ -1,9 +1,9 @@
 //! Findings about the replicas' ledgers: whether they differ, or have differed.
 
 use conclave_client_lib::internal::ReplicaStatus;
+use conclave_consensus::common::applications::{Build, Version};
 use conclave_consensus::common::message::Checkpoint;
 use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::applications::{Build, Version};
 use conclave_crypto::Digest;
 use std::collections::{BTreeMap, BTreeSet};
 

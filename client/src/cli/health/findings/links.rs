@@ -2,8 +2,8 @@
 
 use conclave_client_lib::internal::ReplicaStatus;
 use conclave_consensus::agreement::candidacy::{is_distant, quorum_ms};
-use conclave_consensus::agreement::engine::ReplicaRole;
 use conclave_consensus::clients::frames::client_wire::Transfer;
+use conclave_consensus::common::engine_status::ReplicaRole;
 
 use super::{Cluster, Finding, Severity, name, names};
 

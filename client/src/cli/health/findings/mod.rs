@@ -14,13 +14,12 @@ mod unfinished;
 mod writes;
 
 use conclave_client_lib::internal::ReplicaStatus;
-use conclave_config::Algorithm;
-use conclave_consensus::agreement::engine::Reason;
 use conclave_consensus::clients::frames::client_wire::{NodeStatus, StatusDetails};
+use conclave_consensus::common::engine_status::Reason;
 use conclave_consensus::common::membership::Genesis;
+use conclave_consensus::common::protocols::Algorithm;
 use conclave_consensus::common::quorum::{Faults, Quorums};
-use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::common::types::Sequence;
+use conclave_consensus::common::types::{ReplicaId, Sequence};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{SystemTime, UNIX_EPOCH};

@@ -1,8 +1,8 @@
 //! Finds out whether the cluster takes writes, and if not, what keeps it from that.
 
 use conclave_client_lib::internal::ReplicaStatus;
-use conclave_consensus::agreement::engine::ReplicaRole;
 use conclave_consensus::clients::frames::client_wire::NodeStatus;
+use conclave_consensus::common::engine_status::ReplicaRole;
 
 use super::{Cluster, Finding, Severity, client_addresses, names, names_and_reasons, words};
 use crate::cli::health::verdict::verdict;
@@ -148,7 +148,7 @@ mod tests {
     use super::super::tests::{details, said};
     use super::*;
     use crate::cli::health::status::tests::row;
-    use conclave_config::Algorithm;
+    use conclave_consensus::common::protocols::Algorithm;
     use conclave_consensus::common::quorum::Faults;
     use conclave_consensus::common::types::Sequence;
 

@@ -2,8 +2,8 @@
 
 use conclave_client_lib::sealing::Protection;
 use conclave_config::ExitCode;
-use conclave_consensus::execution::kv::call::KeyRange;
-use conclave_consensus::execution::past::Selection;
+use conclave_consensus::common::kv::call::KeyRange;
+use conclave_consensus::common::past::Selection;
 use serde_json::{Map, Value, json};
 
 use super::{Get, START_JSON, without_value};

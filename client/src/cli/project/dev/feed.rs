@@ -6,13 +6,13 @@ use conclave_client_lib::events::EventRecord;
 use conclave_client_lib::internal::input_of;
 use conclave_client_lib::text::printable_start;
 use conclave_consensus::clients::sealing::inputs::envelopes_in;
+use conclave_consensus::common::applications::{
+    Answer, EventHead, Failure as Reason, Request, Write,
+};
 use conclave_consensus::common::message::RequestBody;
 use conclave_consensus::common::outcome::Outcome;
 use conclave_consensus::common::types::Sequence;
 use conclave_consensus::common::wire;
-use conclave_consensus::execution::applications::{
-    Answer, EventHead, Failure as Reason, Request, Write,
-};
 use std::time::Duration;
 
 use super::say;

@@ -5,7 +5,7 @@
 
 use super::{FETCH_MS, Fetcher, PATIENCE_MS_MAX, Source, Timing};
 use crate::agreement::downlink::BYTES_PER_MS_MIN;
-use crate::agreement::engine::{RUN_BLOCKS, RUN_BYTES};
+use crate::common::decision::{RUN_BLOCKS, RUN_BYTES};
 use crate::common::types::{ReplicaId, Sequence};
 use conclave_crypto::{mistake, reached};
 

@@ -6,6 +6,7 @@
 use super::super::following::check_terms;
 use super::super::message::{self as raft, Append, Position};
 use crate::agreement::engine::{Reject, ViewStep};
+use crate::common::protocols::Relative;
 use crate::common::types::{ReplicaId, Term};
 use crate::common::wire;
 use serde::{Deserialize, Serialize};
@@ -13,48 +14,6 @@ use std::fmt;
 
 /// The number with which a [`Succession`] begins.
 const SUCCESSION: u32 = 256;
-
-/// A protocol that differs from Raft only in how it changes its leader.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub enum Relative {
-    /// Sequence Paxos.
-    Paxos,
-    /// Viewstamped Replication.
-    Vsr,
-    /// ZooKeeper's atomic broadcast.
-    Zab,
-}
-
-impl Relative {
-    /// All of them.
-    pub const ALL: &[Self] = &[Self::Paxos, Self::Vsr, Self::Zab];
-
-    /// The relative that has this name in a genesis.
-    #[must_use]
-    pub fn named(name: &str) -> Option<Self> {
-        Self::ALL.iter().copied().find(|relative| relative.name() == name)
-    }
-
-    /// Its name in a genesis.
-    #[must_use]
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Paxos => "paxos",
-            Self::Vsr => "vsr",
-            Self::Zab => "zab",
-        }
-    }
-
-    /// Its paper's names for a claim and for a promise.
-    const fn words(self) -> (&'static str, &'static str) {
-        match self {
-            Self::Paxos => ("prepare", "promise"),
-            Self::Vsr => ("start-view-change", "do-view-change"),
-            Self::Zab => ("new-epoch", "ack-epoch"),
-        }
-    }
-}
 
 /// Every message between replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -191,8 +150,8 @@ impl Succession {
             Self::Polled { ballot } => ("polled", ballot),
             Self::StartViewChange { term, .. } => ("start-view-change", term.next()),
             Self::Notification { term, .. } => ("notification", term.next()),
-            Self::Claim { of, term, .. } => (of.words().0, term),
-            Self::Promise { of, term, .. } => (of.words().1, term),
+            Self::Claim { of, term, .. } => (words(of).0, term),
+            Self::Promise { of, term, .. } => (words(of).1, term),
             Self::Pull { term, .. } => ("pull", term),
             Self::Pulled { append: Append { term, .. }, .. } => ("pulled", term),
             Self::Dropped { term, .. } => ("dropped", term),
@@ -228,5 +187,14 @@ impl fmt::Display for Message {
             Self::Raft(message) => message.fmt(f),
             Self::Succession(message) => message.fmt(f),
         }
+    }
+}
+
+/// A relative's names for a claim and for a promise.
+const fn words(relative: Relative) -> (&'static str, &'static str) {
+    match relative {
+        Relative::Paxos => ("prepare", "promise"),
+        Relative::Vsr => ("start-view-change", "do-view-change"),
+        Relative::Zab => ("new-epoch", "ack-epoch"),
     }
 }

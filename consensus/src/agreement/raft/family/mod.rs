@@ -29,22 +29,23 @@ use super::message::{Message as Core, Position};
 use super::{Raft, RaftConfig, RecoverError};
 use crate::agreement::candidacy::{Candidacy, TransferRefusal};
 use crate::agreement::engine::{
-    Committed, DecodeContext, Effect, Engine, EngineStatus, HeaderLookup, Input, JournalKey,
-    Record, Reject, ReplicaRole, SlotStep, ViewStep,
+    DecodeContext, Effect, Engine, HeaderLookup, Input, JournalKey, Record, Reject, SlotStep,
+    ViewStep,
 };
 use crate::agreement::links::Links;
 use crate::agreement::lost_journals::{EchoOrder, EchoRefusal, EchoState};
+use crate::common::decision::Committed;
+use crate::common::engine_status::{EngineStatus, ReplicaRole};
 use crate::common::in_flight::Payload;
 use crate::common::membership::{Member, Membership};
 use crate::common::message::{EpochEnd, LedgerTip};
+use crate::common::protocols::Relative;
 use crate::common::types::{ClientId, ReplicaId, Sequence, SessionId, Term, Timestamp};
 use crate::common::version::Consent;
 use conclave_crypto::versions::Capability;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
-
-pub use self::message::Relative;
 
 /// One replica of Raft, or of the relative that its genesis names.
 pub struct Family {

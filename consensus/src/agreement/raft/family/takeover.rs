@@ -8,9 +8,10 @@
 use super::super::Raft;
 use super::super::election::{Manner, Role};
 use super::super::message::Position;
-use super::message::{Message, Relative, Succession};
+use super::message::{Message, Succession};
 use super::pulling::Pull;
 use crate::agreement::engine::{After, Effect, To};
+use crate::common::protocols::Relative;
 use crate::common::quorum::Faults;
 use crate::common::types::{ReplicaId, Term};
 use conclave_crypto::{mistake, reached};

@@ -6,8 +6,7 @@ use crate::clients::client::header_claims::{Mark, MarkedHeader};
 use crate::clients::frames::browse_wire::{Entry, Reply, Unavailable};
 use crate::common::membership::Member;
 use crate::common::message::BlockHeader;
-use crate::common::types::Sequence;
-use crate::execution::sessions::RequestPosition;
+use crate::common::types::{RequestPosition, Sequence};
 use conclave_crypto::merkle::MerkleTree;
 
 /// The reason why a height has no header.

@@ -13,14 +13,14 @@ use super::{BrowserCore, NoReply};
 use crate::clients::client::header_claims::Mark;
 use crate::clients::frames::browse_wire::{Entry, ITEMS_MAX, PageEnd, Query, Reply, Unavailable};
 use crate::clients::receipt::application_words;
+use crate::common::key_changes::{KeyChange, changes_of};
+use crate::common::kv::KeyValue;
 use crate::common::membership::Member;
 use crate::common::message::SignedRequest;
 use crate::common::outcome::Outcome;
-use crate::common::types::{ClientId, Sequence};
+use crate::common::types::{ClientId, RequestPosition, Sequence};
 use crate::common::wire;
 use crate::execution::governance;
-use crate::execution::kv::{KeyChange, KeyValue, changes_of};
-use crate::execution::sessions::RequestPosition;
 use conclave_crypto::digest::Digest;
 use serde_bytes::ByteBuf;
 

@@ -3,7 +3,7 @@
 use super::{BrowserCore, NoReply};
 use crate::common::membership::Member;
 use crate::common::proven_header::ProvenHeader;
-use crate::execution::state_proof::{ProvenState, StateProofError};
+use crate::common::state_proof::{ProvenState, StateProofError};
 
 /// The verified states that distinct replicas have sent.
 #[derive(Debug, Default)]

@@ -13,10 +13,10 @@ use crate::clients::frames::past_wire;
 use crate::clients::frames::read_wire::Answer;
 use crate::common::epoch_chain::{EpochChain, EpochLink, MemberKeys};
 use crate::common::in_flight::Transmission;
+use crate::common::kv::call::CallError;
 use crate::common::membership::Limits;
 use crate::common::outcome::Refusal;
 use crate::common::types::ReplicaId;
-use crate::execution::kv::call::CallError;
 use conclave_crypto::SigningError;
 use std::sync::Arc;
 

@@ -7,9 +7,9 @@ use crate::clients::client::client_session::{
     SigningFailure, SubmitError,
 };
 use crate::clients::frames::client_wire::ClientFrame;
+use crate::common::kv::Transaction;
 use crate::common::message::SignedRequest;
 use crate::common::outcome::{Outcome, Refusal};
-use crate::execution::kv::Transaction;
 use conclave_crypto::{mistake, reached};
 
 impl<C: Callers> ClientCore<C> {

@@ -8,8 +8,8 @@ use crate::clients::client::quorum_reader::{self, Agreed, ReadEvent};
 use crate::clients::client::watch::{self, Watches};
 use crate::clients::frames::page_wire::{PageQuery, Tip};
 use crate::clients::frames::read_wire::{self, Answer, Consistency};
+use crate::common::kv::Transaction;
 use crate::common::types::ReplicaId;
-use crate::execution::kv::Transaction;
 
 /// The timeout of a read that only asks how long the ledger is.
 const HEIGHT_READ_MS: u64 = 5_000;

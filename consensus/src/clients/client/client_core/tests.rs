@@ -9,13 +9,13 @@ use crate::clients::client::client_session::tests::{
 };
 use crate::clients::frames::client_wire::{ClientFrame, NodeFrame};
 use crate::common::epoch_chain::EpochChain;
+use crate::common::kv::Transaction;
 use crate::common::membership::Limits;
 use crate::common::message::{RequestBody, SignedRequest};
 use crate::common::outcome::{Outcome, Refusal};
 use crate::common::rules::Rules;
 use crate::common::types::SessionId;
 use crate::common::wire::{self, FRAME_BYTES_MAX};
-use crate::execution::kv::Transaction;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::{ExternalSigner, SecretKey, Signature, SigningError};
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,12 +1,13 @@
 //! Checks which of the replicas' answers are proven, and acts on them.
 
 use super::primary_guess::OWN_TOKEN;
-use super::tally::{Counted, ProvenBlock};
+use super::tally::Counted;
 use super::{
-    ClientSession, Completion, Destination, Event, Fallback, Misbehaviour, OPENING, Phase, Proof,
-    Resend, SessionState, Ticket, WindowEntry,
+    ClientSession, Completion, Destination, Event, Fallback, Misbehaviour, OPENING, Phase, Resend,
+    SessionState, Ticket, WindowEntry,
 };
 use crate::clients::frames::client_wire::{ClientFrame, NodeStatus};
+use crate::clients::receipt::{Proof, ProvenBlock};
 use crate::common::epoch_chain::{ChainError, MemberKeys};
 use crate::common::message::{BlockHeader, BlockReplies, RequestBody, ResultEntry, result_leaf};
 use crate::common::outcome::{Outcome, Refusal};

@@ -1,18 +1,16 @@
 //! The types that a session takes from its caller and gives back to it.
 
 use super::primary_guess::Destination;
-use super::tally::ProvenBlock;
 use crate::clients::frames::client_wire::{ClientFrame, NodeStatus};
+use crate::clients::receipt::Proof;
 use crate::common::epoch_chain::{ChainError, MemberKeys};
 use crate::common::membership::Membership;
-use crate::common::message::SignedRequest;
 use crate::common::outcome::{Outcome, Refusal};
 use crate::common::quorum::Faults;
 use crate::common::types::{Epoch, ReplicaId, SessionId};
 use conclave_crypto::SigningError;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
-use conclave_crypto::merkle::MerklePath;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -78,27 +76,6 @@ pub struct SigningFailure {
     /// Their tickets, which later requests get again. If there are none, the request was the one that opens the
     /// session, which therefore never opens.
     pub tickets: Vec<Ticket>,
-}
-
-/// The proof of an outcome: all of a receipt but the changes of members before it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Proof {
-    /// The request, as the client signed it.
-    pub request: SignedRequest,
-    /// The answer: an [`Outcome`] in canonical encoding.
-    pub result: Vec<u8>,
-    /// The Merkle path from both to the block's results root.
-    pub path: MerklePath,
-    /// The block, with f+1 attestations.
-    pub block: Arc<ProvenBlock>,
-}
-
-impl Proof {
-    /// Whether it has the attestations that a receipt needs; see [`ProvenBlock::attestations`].
-    #[must_use]
-    pub fn is_attested(&self) -> bool {
-        !self.block.attestations.is_empty()
-    }
 }
 
 /// An answered request.

@@ -38,17 +38,17 @@ pub(super) mod tests;
 mod window;
 
 pub use event::{
-    ClientConfig, Completion, Event, Misbehaviour, Proof, RejectedSubmit, SessionState,
-    SigningFailure, SubmitError, Ticket,
+    ClientConfig, Completion, Event, Misbehaviour, RejectedSubmit, SessionState, SigningFailure,
+    SubmitError, Ticket,
 };
 pub use handover::Handover;
 pub use primary_guess::{COPIES_MS, Destination};
 pub use resend_interval::ResendInterval;
-pub use tally::ProvenBlock;
 pub use window::RESEND_WAIT_MAX_MS;
 
 use crate::clients::client::epoch_follower::EpochFollower;
 use crate::clients::frames::client_wire::{ClientFrame, NodeFrame};
+use crate::clients::receipt::ProvenBlock;
 use crate::common::bundle::Salts;
 use crate::common::epoch_chain::{ChainError, EpochChain, EpochLink, MemberKeys};
 use crate::common::message::{Request, ResultEntry, SignedRequest};

@@ -1,7 +1,7 @@
 //! Keeps the tally of each block that answers an outstanding request, until the block is proven.
 
-use crate::common::message::BlockHeader;
-use crate::common::proven_header::{AttestationError, ProvenHeader, Signers};
+use crate::clients::receipt::ProvenBlock;
+use crate::common::proven_header::{AttestationError, Signers};
 use crate::common::types::ReplicaId;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signature;
@@ -11,22 +11,6 @@ use std::sync::Arc;
 /// The most blocks that are remembered for each replica that attests them, and the most proven blocks in all. A correct
 /// replica needs at most one per outstanding request, and one more where a request was ordered twice.
 pub(super) const BLOCKS_MAX: usize = 2 * crate::common::message::REQUEST_WINDOW as usize;
-
-/// A block that f+1 replicas attested.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ProvenBlock {
-    /// Its header.
-    pub header: BlockHeader,
-    /// Exactly f+1 attestations, in id order. There are none if too many members of the block's epoch have left or
-    /// changed their keys, and f+1 of the present voters confirmed the block instead. It has no receipt then.
-    pub attestations: Vec<(ReplicaId, Signature)>,
-}
-
-impl ProvenBlock {
-    fn new(proven: &ProvenHeader, signers: &Signers) -> Arc<Self> {
-        Arc::new(Self { header: proven.header().clone(), attestations: signers.attestations() })
-    }
-}
 
 /// What is known of a block after a reply.
 pub(super) enum Counted {

@@ -9,8 +9,8 @@ mod overtaken;
 mod primary_guess;
 
 use super::*;
-use crate::agreement::engine::EngineStatus;
 use crate::clients::frames::client_wire::NodeStatus;
+use crate::common::engine_status::EngineStatus;
 use crate::common::membership::{Member, Membership, membership_change_digest};
 use crate::common::message::{
     Attestation, BlockHeader, BlockReplies, EpochEnd, REQUEST_WINDOW, RequestBody, result_leaf,

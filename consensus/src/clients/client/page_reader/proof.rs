@@ -3,10 +3,10 @@
 use super::{Freshness, Paged};
 use crate::clients::client::read_tally::{Tally, Vote};
 use crate::clients::frames::page_wire::{PageQuery, PageResult, Tip};
+use crate::common::kv::call::{CallError, Revision};
 use crate::common::own_voters::OwnVoters;
 use crate::common::types::ReplicaId;
 use crate::common::wire::{self, FRAME_BYTES_MAX};
-use crate::execution::kv::call::{CallError, Revision};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::mistake;
 use std::ops::RangeInclusive;

@@ -3,12 +3,12 @@
 use super::*;
 use crate::clients::frames::page_wire::PageResult;
 use crate::clients::frames::read_batch::ReadResult;
+use crate::common::kv::call::{self, KeyRange};
 use crate::common::outcome::State;
 use crate::common::quorum::Faults;
 use crate::common::types::{Sequence, Timestamp};
 use crate::common::wire;
 use crate::execution::executor::fixture;
-use crate::execution::kv::call::{self, KeyRange};
 
 const TIMEOUT_MS: u64 = 1000;
 const LATEST_MS: u64 = 5000;

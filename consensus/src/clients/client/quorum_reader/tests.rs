@@ -3,10 +3,10 @@
 use super::*;
 use crate::clients::frames::read_batch::ReadResult;
 use crate::clients::server::reads::{Read as WaitingRead, Reads};
+use crate::common::kv::Transaction;
 use crate::common::quorum::Faults;
 use crate::common::types::{Epoch, Timestamp};
 use crate::execution::executor::fixture::{self, ADMIN, block, key, open_session, submit};
-use crate::execution::kv::Transaction;
 use crate::execution::memory_storage::MemoryStorage;
 use crate::host::{LedgerHost, Offence, ReadOutput, ReadPermission};
 

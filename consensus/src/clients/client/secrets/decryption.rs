@@ -1,10 +1,10 @@
 //! Decrypts what a keyring can, and says which read may help with the rest.
 
 use crate::clients::sealing::Keyring;
+use crate::common::kv::HasEntries;
+use crate::common::kv::call::Revision;
 use crate::execution::governance::extended::Operation;
 use crate::execution::governance::seals::Seals;
-use crate::execution::kv::HasEntries;
-use crate::execution::kv::call::Revision;
 use conclave_crypto::envelope::{Envelope, is_marked};
 
 /// A key with the value that the ledger has for it.

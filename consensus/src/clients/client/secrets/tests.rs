@@ -3,13 +3,13 @@
 use super::decryption::{Protection, missing, open_known, protection, replaces};
 use super::{SealOwner, descends};
 use crate::clients::sealing::{Cause, Draft, Keyring, Outgoing, Readers, Withheld};
+use crate::common::kv::KeyValue;
+use crate::common::kv::call::Revision;
 use crate::common::membership::{ClientEntry, Role};
 use crate::common::types::{Epoch, Sequence};
 use crate::execution::governance::extended::{Denial, Operation};
 use crate::execution::governance::seals::{GENERATIONS_MAX, Generation, Recipient, Seal, Seals};
 use crate::execution::governance::{Governance, Organization, Overview};
-use crate::execution::kv::KeyValue;
-use crate::execution::kv::call::Revision;
 use conclave_crypto::digest::{Digest, digest};
 use conclave_crypto::encryption_key::EncryptionKey;
 use conclave_crypto::keys::SecretKey;

@@ -5,7 +5,7 @@
 
 use super::{Action, Key, Stream, StreamId, Update, Watches, keys_in};
 use crate::clients::frames::feed_wire::Change;
-use crate::execution::kv::call::{Event, Revision};
+use crate::common::kv::call::{Event, Revision};
 use conclave_crypto::mistake;
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! Finds the watchers of a key without looking at the others: an interval tree, laid out in a sorted array.
 
-use crate::execution::kv::call::KeyRange;
+use crate::common::kv::call::KeyRange;
 use std::ops::Range;
 
 /// Ranges of keys, each with its owner.

@@ -22,9 +22,9 @@ mod tests;
 mod types;
 
 use crate::clients::frames::feed_wire::{Report, Request};
+use crate::common::kv::call::Revision;
 use crate::common::own_voters::OwnVoters;
 use crate::common::types::ReplicaId;
-use crate::execution::kv::call::Revision;
 use index::RangeIndex;
 use std::collections::{BTreeMap, BTreeSet};
 use tally::{Outbox, Tally};

@@ -7,7 +7,7 @@
 use super::tally::Tally;
 use super::{Feed, Key, Watch, Watches};
 use crate::clients::frames::feed_wire::{FEEDS_MAX, Filter, UNREPORTED_MAX};
-use crate::execution::kv::call::Revision;
+use crate::common::kv::call::Revision;
 use conclave_crypto::mistake;
 use std::collections::BTreeSet;
 

@@ -5,7 +5,7 @@
 //! that does not help either and one of them lacks the history, the watches are compacted.
 
 use super::{Action, Barrier, Feed, Watches};
-use crate::execution::kv::call::Revision;
+use crate::common::kv::call::Revision;
 use conclave_crypto::mistake;
 
 /// The wait for a proof doubles at most this often. On a slow link a large change may need that long.

@@ -8,9 +8,9 @@ use super::Action;
 use crate::clients::frames::feed_wire::{
     CREDIT_BYTES, Change, Demand, FeedId, Filter, Report, Request, start_of,
 };
+use crate::common::kv::call::{Position, Revision};
 use crate::common::own_voters::OwnVoters;
 use crate::common::types::ReplicaId;
-use crate::execution::kv::call::{Position, Revision};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::mistake;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -2,7 +2,7 @@ use super::*;
 use crate::clients::frames::feed_wire::{
     CREDIT_BYTES, Change, Demand, FEEDS_MAX, FeedId, Filter, HEARTBEAT_MS, start_of,
 };
-use crate::execution::kv::call::{Entry, Event, EventKind, Position};
+use crate::common::kv::call::{Entry, Event, EventKind, Position};
 use conclave_crypto::digest::Digest;
 
 const STREAM: StreamId = StreamId(0);

@@ -1,6 +1,6 @@
 //! The options of a watch and the updates that it yields.
 
-use crate::execution::kv::call::{Event, KeyRange, Revision};
+use crate::common::kv::call::{Event, KeyRange, Revision};
 use std::sync::Arc;
 
 /// Selects the changes that a watch yields.

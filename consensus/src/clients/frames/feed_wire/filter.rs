@@ -1,7 +1,7 @@
 //! A few ranges that cover those of any number of watchers, so that a replica matches a change by one binary search.
 
-use crate::execution::kv::call::KeyRange;
-use crate::execution::kv::prefix_end;
+use crate::common::kv::call::KeyRange;
+use crate::common::kv::prefix_end;
 use serde::{Deserialize, Serialize};
 
 /// The most ranges of a filter.

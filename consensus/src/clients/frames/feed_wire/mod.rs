@@ -8,8 +8,8 @@
 
 mod filter;
 
+use crate::common::kv::call::{Entry, Event, Position, Revision};
 use crate::common::wire::{self, WireError};
-use crate::execution::kv::call::{Entry, Event, Position, Revision};
 use serde::{Deserialize, Serialize};
 
 pub use filter::{BOUND_BYTES_MAX, Filter, RANGES_MAX};

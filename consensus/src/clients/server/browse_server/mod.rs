@@ -8,13 +8,14 @@ use crate::agreement::evidence::Accusation;
 use crate::clients::frames::browse_wire::{
     Entry, ITEMS_MAX, PAGE_BYTES_MAX, PageEnd, Query, Reply, Unavailable, after_child, child,
 };
-use crate::common::types::{ClientId, Sequence};
+use crate::common::key_changes::{KeyChange, changes_of};
+use crate::common::message::results_tree;
+use crate::common::table::{StorageError, Table};
+use crate::common::types::{ClientId, RequestPosition, Sequence};
 use crate::execution::history::{Indexer, delete_below, link, next_deleted};
-use crate::execution::kv::{KeyChange, changes_of};
-use crate::execution::ledger::{LedgerHandle, META_DIVERGED, StoredBlock, results_tree};
+use crate::execution::ledger::{LedgerHandle, META_DIVERGED, StoredBlock};
 use crate::execution::registry::stored_organization;
-use crate::execution::sessions::RequestPosition;
-use crate::execution::storage::{Storage, StorageError, Table};
+use crate::execution::storage::Storage;
 use conclave_crypto::merkle::MerkleTree;
 use serde_bytes::ByteBuf;
 use std::sync::Arc;

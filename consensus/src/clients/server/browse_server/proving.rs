@@ -2,10 +2,11 @@
 
 use super::{BrowseServer, STEP_BYTES};
 use crate::clients::frames::browse_wire::{HEADERS_PER_PAGE, ROWS_MAX, Reply, Unavailable};
+use crate::common::registry_keys::client_key;
+use crate::common::state_proof::{RowName, StateProof};
+use crate::common::table::{StorageError, Table};
 use crate::common::types::{ClientId, Sequence};
-use crate::execution::registry::client_key;
-use crate::execution::state_proof::{RowName, RowProof, StateProof};
-use crate::execution::storage::{Storage, StorageError, Table};
+use crate::execution::storage::Storage;
 use conclave_crypto::mistake;
 
 /// The reads that the proof of one row takes in a large state.
@@ -29,7 +30,7 @@ impl<S: Storage> BrowseServer<S> {
         };
         let mut rows = Vec::new();
         for name in names {
-            let row = RowProof::read(&state, name)?;
+            let row = state.prove_row(name)?;
             self.work_bytes +=
                 STEPS_PER_ROW * STEP_BYTES + row.value.as_ref().map_or(0, |it| it.len());
             rows.push(row);

@@ -2,15 +2,16 @@
 
 use super::BrowseServer;
 use crate::clients::frames::browse_wire::{PageEnd, Query, Reply, Unavailable};
+use crate::common::key_changes::{changes, changes_of};
+use crate::common::kv::{Operation, Transaction};
 use crate::common::message::RequestBody;
-use crate::common::types::{RequestNumber, Sequence, SessionId};
+use crate::common::table::Table;
+use crate::common::types::{RequestNumber, RequestPosition, Sequence, SessionId};
 use crate::execution::executor::fixture::{self, ADMIN, Ledger};
 use crate::execution::history::links_key;
-use crate::execution::kv::{Operation, Transaction, changes, changes_of};
 use crate::execution::ledger::META_DIVERGED;
 use crate::execution::memory_storage::MemoryStorage;
-use crate::execution::sessions::RequestPosition;
-use crate::execution::storage::{Durability, Storage, Table, TableReader as _, WriteBatch};
+use crate::execution::storage::{Durability, Storage, TableReader as _, WriteBatch};
 use serde_bytes::ByteBuf;
 use std::ops::RangeInclusive;
 use std::sync::Arc;

@@ -9,12 +9,13 @@ mod tests;
 
 use crate::clients::frames::page_wire::{Page, PageEntry, PageQuery, PageResult, Tip};
 use crate::clients::frames::read_batch::ReadResult;
+use crate::common::kv::call::Revision;
+use crate::common::kv::limits::RANGE_BYTES_MAX;
+use crate::common::kv::{Row, after};
+use crate::common::table::{StorageError, Table};
 use crate::common::wire;
 use crate::execution::changelog::{self, BlockChanges, ReadError};
-use crate::execution::kv::call::Revision;
-use crate::execution::kv::{RANGE_BYTES_MAX, Row};
-use crate::execution::overlay::after;
-use crate::execution::storage::{StorageError, Table, TableReader};
+use crate::execution::storage::TableReader;
 use conclave_crypto::mistake;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -135,7 +136,8 @@ fn read(reading: Reading<'_>, work: &mut Work) -> Result<(Revision, Page), Stop>
     };
     let mut present = None;
     state.inspect(Table::Store, key, &mut |row| {
-        present = Some(Row::parse(row).map(|row| (row.mod_revision, query.visible(key, &row))));
+        present =
+            Some(Row::parse(row).map(|row| (row.mod_revision, Visible::of(query, key, &row))));
     })?;
     let (since, visible) = match present.transpose()? {
         Some((modified, visible)) if modified <= revision => {
@@ -187,7 +189,7 @@ fn replaced_rows(
             };
             // A row from after the revision belongs to a key that was created since.
             let Some(row) = previous.filter(|row| row.mod_revision <= revision) else { continue };
-            let visible = query.visible(key, &row);
+            let visible = Visible::of(query, key, &row);
             size = size.with(&visible);
             rows.insert(key.clone(), visible);
             while let Some(last) = rows.last_entry()
@@ -235,7 +237,7 @@ impl Builder<'_> {
     /// Copies nothing of a row that is only counted.
     fn visible(&self, key: &[u8], row: &Row<'_>) -> Visible {
         if self.takes_entries() {
-            self.query.visible(key, row)
+            Visible::of(self.query, key, row)
         } else {
             Visible { bytes: key.len() + row.value.len(), entry: None }
         }
@@ -263,17 +265,17 @@ impl Builder<'_> {
     }
 }
 
-impl PageQuery {
-    fn visible(&self, key: &[u8], row: &Row<'_>) -> Visible {
-        let is_selected = self.entries_max > 0
-            && self.created.contains(row.create_revision)
-            && self.modified.contains(row.mod_revision);
+impl Visible {
+    fn of(query: &PageQuery, key: &[u8], row: &Row<'_>) -> Self {
+        let is_selected = query.entries_max > 0
+            && query.created.contains(row.create_revision)
+            && query.modified.contains(row.mod_revision);
         let entry = is_selected.then(|| PageEntry {
-            entry: if self.values { row.entry(key) } else { row.key_entry(key) },
+            entry: if query.values { row.entry(key) } else { row.key_entry(key) },
             create_height: row.create_height,
             mod_height: row.mod_height,
         });
-        Visible { bytes: key.len() + row.value.len(), entry }
+        Self { bytes: key.len() + row.value.len(), entry }
     }
 }
 

@@ -4,14 +4,14 @@ use super::*;
 use crate::clients::frames::page_wire::{PageBatch, PageReply};
 use crate::clients::frames::read_wire::Consistency;
 use crate::clients::server::reads::{Read, Reads};
+use crate::common::kv::Transaction;
+use crate::common::kv::call::{
+    Bounds, Call, Delete, KeyRange, Op, OpResult, Put, Range, Reply, Response,
+};
 use crate::common::outcome::Found;
 use crate::common::types::Sequence;
 use crate::execution::executor::fixture::{ADMIN, key};
 use crate::execution::executor::switched::Store;
-use crate::execution::kv::Transaction;
-use crate::execution::kv::call::{
-    Bounds, Call, Delete, KeyRange, Op, OpResult, Put, Range, Reply, Response,
-};
 use crate::execution::storage::{Durability, Storage as _, WriteBatch};
 use crate::host::{LedgerHost, LedgerTask, Offence, PagesServed, ReadOutput, ReadPermission};
 use std::sync::Arc;

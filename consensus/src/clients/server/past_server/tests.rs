@@ -3,20 +3,22 @@
 use super::PastServer;
 use crate::clients::frames::browse_wire::Unavailable;
 use crate::clients::frames::past_wire::{Query, Reply};
-use crate::common::types::{Sequence, Timestamp};
-use crate::common::wire;
-use crate::execution::executor::BLOCK_ANSWER_BYTES_MAX;
-use crate::execution::executor::fixture::{ADMIN, counted};
-use crate::execution::governance::EventPrefixes;
-use crate::execution::kv::call::{
+use crate::common::kv::call::{
     Call, Delete, KeyRange, LeaseCall, LeaseId, Op, Put, PutLease, Range,
 };
-use crate::execution::kv::{Row, Transaction};
+use crate::common::kv::limits::BLOCK_ANSWER_BYTES_MAX;
+use crate::common::kv::{Row, Transaction};
+use crate::common::past::{Cause, Change, Page, Place, Selection};
+use crate::common::table::Table;
+use crate::common::types::{Sequence, Timestamp};
+use crate::common::wire;
+use crate::execution::executor::fixture::{ADMIN, counted};
+use crate::execution::governance::EventPrefixes;
 use crate::execution::leases::fixture::{Leasing, attaching};
 use crate::execution::memory_storage::MemoryStorage;
-use crate::execution::past::{Cause, Change, Latest, Page, Place, Selection, Step, changes_in};
+use crate::execution::past::{Latest, Step, changes_in};
 use crate::execution::storage::counting::CountingStorage;
-use crate::execution::storage::{Entry, Storage, Table, TableReader as _};
+use crate::execution::storage::{Entry, Storage, TableReader as _};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;

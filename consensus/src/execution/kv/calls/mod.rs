@@ -7,15 +7,15 @@ mod ops;
 #[cfg(test)]
 mod tests;
 
-use super::call::{Call, CallError, Reply, Response, Revision};
-use super::implied::charged;
-use super::{Budget, Implied, Revisions, Writer, stamp};
+use super::budget::charged;
+use super::{Budget, Revisions, Writer, stamp};
+use crate::common::kv::call::{Call, CallError, Implied, Reply, Response, Revision};
 use crate::common::outcome::Refusal;
+use crate::common::table::StorageError;
+use crate::common::types::RequestPosition;
 use crate::execution::leases;
 use crate::execution::overlay::TransactionView;
-use crate::execution::sessions::RequestPosition;
 use crate::execution::state_machine::{Context, StateView};
-use crate::execution::storage::StorageError;
 
 /// The facts that a call may use, and its budget.
 #[derive(Debug)]

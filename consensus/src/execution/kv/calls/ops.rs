@@ -1,15 +1,16 @@
 //! Executing the operations of a call on keys, by the rules of etcd.
 
 use super::{CallContext, Stop};
-use crate::execution::kv::call::{
-    CallError, Compare, Delete, DeleteResult, Entry, KeyRange, Op, OpResult, Put, PutLease,
-    PutResult, Range, RangeResult, TxnResult,
+use crate::common::kv::Row;
+use crate::common::kv::call::{
+    CallError, Compare, Delete, DeleteResult, Entry, Implied, KeyRange, Op, OpResult, Put,
+    PutLease, PutResult, Range, RangeResult, TxnResult,
 };
-use crate::execution::kv::implied::charged;
-use crate::execution::kv::{Budget, Implied, Revisions, Row, Writer};
+use crate::common::table::Table;
+use crate::execution::kv::budget::charged;
+use crate::execution::kv::{Budget, Revisions, Writer};
 use crate::execution::leases;
 use crate::execution::state_machine::StateView;
-use crate::execution::storage::Table;
 use std::ops::ControlFlow;
 
 /// The most bytes of an entry in a result beside its key and value: two lengths, three numbers and a lease.

@@ -1,14 +1,15 @@
+use crate::common::key_changes::{KeyChange, changes};
+use crate::common::kv::call::{
+    Bounds, Call, CallError, Compare, Delete, Entry, KeyRange, NESTING_MAX, Op, OpResult, Put,
+    PutLease, Range, RangeResult, Reply, Response, Revision, SortBy, Target, Txn,
+};
+use crate::common::kv::limits::OPERATIONS_MAX;
+use crate::common::kv::{Answer, OperationResult, Relation, Transaction};
 use crate::common::outcome::{Found, Outcome, Refusal};
 use crate::common::wire;
 use crate::execution::executor::fixture::{ADMIN, READER, WRITER, key};
 use crate::execution::executor::switched::Store;
-use crate::execution::kv::call::{
-    Bounds, Call, CallError, Compare, Delete, Entry, KeyRange, NESTING_MAX, Op, OpResult, Put,
-    PutLease, Range, RangeResult, Relation, Reply, Response, Revision, SortBy, Target, Txn,
-};
-use crate::execution::kv::{
-    Answer, BlockBudget, KeyChange, OPERATIONS_MAX, OperationResult, Transaction, changes,
-};
+use crate::execution::kv::BlockBudget;
 
 fn put(key: &str, value: &str) -> Op {
     Put::new(key, value).into()

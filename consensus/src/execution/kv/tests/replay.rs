@@ -1,11 +1,12 @@
 //! A log that is replayed, or executed by replicas of several releases, has one result.
 
 use super::Machine;
+use crate::common::kv::{Compare, Operation, Relation, Target, Transaction};
+use crate::common::table::Table;
 use crate::common::wire;
-use crate::execution::kv::{Compare, Operation, Relation, Target, Transaction};
 use crate::execution::memory_storage::MemoryStorage;
 use crate::execution::overlay::BlockView;
-use crate::execution::storage::{Durability, Storage, Table, TableReader, WriteBatch};
+use crate::execution::storage::{Durability, Storage, TableReader, WriteBatch};
 
 /// Marsaglia's xorshift64: the same numbers in every build.
 struct Numbers(u64);

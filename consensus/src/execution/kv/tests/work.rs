@@ -2,11 +2,13 @@
 //! large the rows are.
 
 use super::Machine;
-use crate::execution::kv::{
-    Answer, Compare, OPERATIONS_MAX, Operation, OperationResult, Relation, Target, Transaction,
+use crate::common::kv::limits::OPERATIONS_MAX;
+use crate::common::kv::{
+    Answer, Compare, Operation, OperationResult, Relation, Target, Transaction,
 };
+use crate::common::table::Table;
 use crate::execution::storage::counting::CountingStorage;
-use crate::execution::storage::{Durability, Storage, Table, WriteBatch};
+use crate::execution::storage::{Durability, Storage, WriteBatch};
 use std::sync::atomic::Ordering::Relaxed;
 
 /// Rows `k0000`, `k0001` and so on, whose values have these lengths.

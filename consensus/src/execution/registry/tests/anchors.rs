@@ -2,11 +2,12 @@
 
 use super::*;
 use crate::common::message::BlockHeader;
+use crate::common::table::Table;
 use crate::common::types::Sequence;
 use crate::common::wire;
 use crate::execution::anchors::{Anchor, SUBMITTED_MAX};
 use crate::execution::executor::fixture::ADMIN;
-use crate::execution::storage::{Table, TableReader as _};
+use crate::execution::storage::TableReader as _;
 use std::ops::RangeInclusive;
 
 impl Consortium {

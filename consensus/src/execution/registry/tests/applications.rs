@@ -1,17 +1,21 @@
 //! The rules of applications, each with the sequence that would break it.
 
 use super::*;
-use crate::clients::frames::read_batch::{Part, ReadBatch};
+use crate::clients::frames::read_batch::ReadBatch;
+use crate::clients::server::read_parts::Part;
+use crate::common::applications::{self, Answer, Failure, Kind, Version};
+use crate::common::key_changes::{KeyChange, changes};
+use crate::common::kv::call::{self, Call, Delete, KeyRange, LeaseCall, LeaseId, Put, PutLease};
+use crate::common::kv::limits::ANSWER_BYTES_MAX;
+use crate::common::kv::{self, Row, Transaction};
 use crate::common::outcome::{Found, Refusal};
+use crate::common::table::Table;
 use crate::common::types::Sequence;
 use crate::common::wire;
-use crate::execution::applications::{self, Answer, Failure, Kind, Version};
 use crate::execution::executor::fixture::{ADMIN, READER, WRITER};
 use crate::execution::governance::{Closing, Deploy};
-use crate::execution::kv::call::{self, Call, Delete, KeyRange, LeaseCall, LeaseId, Put, PutLease};
-use crate::execution::kv::{self, KeyChange, Row, Transaction};
 use crate::execution::leases::Record;
-use crate::execution::storage::{Durability, Storage, Table, TableReader, WriteBatch};
+use crate::execution::storage::{Durability, Storage, TableReader, WriteBatch};
 use crate::host::{LedgerHost, LedgerNews, LedgerOutput, LedgerTask};
 use conclave_application::{Application, Applications, Caller, Refused, State, fuel};
 use serde::{Deserialize, Serialize};
@@ -178,7 +182,7 @@ fn a_result_lists_the_writes_which_take_one_revision() {
     let executed = cluster.block(None, vec![call.clone()]);
     let put = KeyChange::Put { version: 2, value: b"3".to_vec() };
     let expected = [(b"w/app/a".to_vec(), put), (b"w/app/b".to_vec(), KeyChange::Delete)];
-    assert_eq!(kv::changes(&call, &executed.results[0].outcome), expected);
+    assert_eq!(changes(&call, &executed.results[0].outcome), expected);
     assert_eq!(executed.changes.unwrap().changes().len(), 2, "watches get them");
     let row = cluster.storage.get(Table::Store, b"w/app/a").unwrap().unwrap();
     assert_eq!(Row::parse(&row).unwrap().mod_revision, before.next());
@@ -365,7 +369,7 @@ fn the_clients_of_an_organization_share_its_fuel_in_a_block() {
 fn before_version_4_the_fuel_of_a_call_keeps_its_answer_below_the_cap() {
     let writes = fuel::CALL_MAX / fuel::WRITE;
     let envelope = (crate::execution::governance::TEXT_BYTES_MAX + 32) as u64;
-    assert!(fuel::CALL_MAX / fuel::BYTE + writes * envelope < kv::ANSWER_BYTES_MAX as u64);
+    assert!(fuel::CALL_MAX / fuel::BYTE + writes * envelope < ANSWER_BYTES_MAX as u64);
 }
 
 #[test]

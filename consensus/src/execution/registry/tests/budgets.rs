@@ -1,18 +1,18 @@
 //! The budgets of cluster version 3, each beside what version 2 lets through.
 
 use super::{Consortium, OWNER, join, organization};
+use crate::common::kv::call::{self, Call, CallError, LeaseCall, LeaseId};
+use crate::common::kv::limits::is_refused_by_full_block;
+use crate::common::kv::{Answer, Compare, Operation, Relation, Target, Transaction};
 use crate::common::membership::Role;
 use crate::common::outcome::{Found, Outcome, Refusal};
+use crate::common::table::Table;
 use crate::common::wire;
 use crate::execution::executor::fixture::{ADMIN, READER, WRITER, answer, key, outcomes};
 use crate::execution::governance::{self, Motion, Reply};
-use crate::execution::kv::call::{self, Call, CallError, LeaseCall, LeaseId};
-use crate::execution::kv::{
-    Answer, Compare, Operation, Relation, Target, Transaction, is_refused_by_full_block,
-};
 use crate::execution::leases::ORGANIZATION_LEASES_MAX;
 use crate::execution::leases::fixture::attaching;
-use crate::execution::storage::{Durability, Storage, Table, TableReader, WriteBatch};
+use crate::execution::storage::{Durability, Storage, TableReader, WriteBatch};
 
 /// A writer of another organization than that of the fixture's clients.
 const FOREIGNER: u8 = 110;

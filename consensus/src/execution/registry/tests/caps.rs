@@ -2,15 +2,15 @@
 
 use super::{Consortium, OWNER, admission, organization, proposal};
 use crate::clients::sealing::Draft;
+use crate::common::kv::Transaction;
+use crate::common::kv::limits::BLOCK_ANSWER_BYTES_MAX;
 use crate::common::outcome::Outcome;
 use crate::common::version::{ClusterVersion, LeftBehind};
-use crate::execution::executor::BLOCK_ANSWER_BYTES_MAX;
 use crate::execution::executor::fixture::{ADMIN, key, outcomes};
 use crate::execution::governance::seals::{OWN_SEALS_MAX, Recipient, Seals};
 use crate::execution::governance::{
     APPLICATIONS_MAX, Denial, LEARNERS_MAX, Motion, Operation, Reply, Seating, extended,
 };
-use crate::execution::kv::Transaction;
 use conclave_crypto::encryption_key::EncryptionKey;
 use conclave_crypto::signature::Signed;
 

@@ -2,12 +2,12 @@
 
 use super::{Consortium, OWNER, admission, join, organization, proposal};
 use crate::common::join::Join;
+use crate::common::kv::{Answer, Transaction};
 use crate::common::membership::Role;
 use crate::common::outcome::{Found, Outcome, Refusal};
 use crate::common::types::SessionId;
 use crate::execution::executor::fixture::{ADMIN, READER, WRITER, answer, key, outcomes};
 use crate::execution::governance::{Denial, Motion, Operation, Reply, Seating};
-use crate::execution::kv::{Answer, Transaction};
 use crate::execution::registry::stored_organization;
 use conclave_crypto::signature::Signed;
 

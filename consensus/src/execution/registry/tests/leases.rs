@@ -1,10 +1,11 @@
 //! Votes on leases while the members change.
 
 use super::*;
+use crate::common::kv::call::{Call, LeaseCall, LeaseId};
+use crate::common::kv::lease_vote::Vote;
 use crate::execution::executor::fixture::ADMIN;
-use crate::execution::kv::call::{Call, LeaseCall, LeaseId};
+use crate::execution::leases::Record;
 use crate::execution::leases::fixture::ended;
-use crate::execution::leases::{Record, Vote};
 
 #[test]
 fn only_voters_end_a_lease_and_a_change_of_members_clears_their_votes() {

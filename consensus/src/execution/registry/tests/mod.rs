@@ -13,7 +13,7 @@ mod replicas;
 mod store_motions;
 mod versions;
 
-use crate::agreement::engine::Committed;
+use crate::common::decision::Committed;
 use crate::common::join::{Join, Seat};
 use crate::common::membership::{Genesis, Limits};
 use crate::common::message::{Batch, Change, Request, RequestBody, SignedRequest};

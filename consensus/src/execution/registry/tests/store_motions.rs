@@ -1,10 +1,12 @@
 //! Recoveries and compactions by vote.
 
 use super::*;
+use crate::common::key_changes::{KeyChange, changes};
+use crate::common::kv::Row;
+use crate::common::table::Table;
 use crate::execution::executor::fixture::ADMIN;
 use crate::execution::governance::{Deploy, RecoveryPart};
-use crate::execution::kv::{KeyChange, Row, changes};
-use crate::execution::storage::{Table, TableReader as _};
+use crate::execution::storage::TableReader as _;
 use serde_bytes::ByteBuf;
 
 fn part(keys: &[&str], value: &str, next: Digest) -> RecoveryPart {

@@ -1,15 +1,15 @@
 //! The switch, and the revisions that version 2 corrects.
 
 use super::{Consortium, genesis, limit, open};
+use crate::common::kv::{self, Answer, KeyValue, OperationResult, Transaction};
 use crate::common::message::{Change, Checkpoint, CheckpointCertificate, EpochEnd};
 use crate::common::outcome::{Outcome, Refusal};
+use crate::common::table::Table;
 use crate::common::types::{ReplicaId, Sequence};
 use crate::common::version::{ClusterVersion, LeftBehind};
 use crate::execution::executor::fixture::{ADMIN, answer, outcomes};
 use crate::execution::governance::Operation;
-use crate::execution::kv::{self, Answer, KeyValue, OperationResult, Transaction};
 use crate::execution::ledger::{CONSENTED_FORMAT, META_FORMAT, read};
-use crate::execution::storage::Table;
 
 #[test]
 fn a_cluster_that_has_not_switched_refuses_governance_as_released_replicas_do() {

@@ -9,9 +9,9 @@ use crate::common::message::BlockHeader;
 use crate::common::proven_header::fixture::{
     ROOT, certificate, early, founded, grown, late, member,
 };
+use crate::common::state_proof::StateProof;
+use crate::common::transfer_target::TransferTarget;
 use crate::common::types::{Epoch, Sequence};
-use crate::execution::staging::TransferTarget;
-use crate::execution::state_proof::StateProof;
 
 /// The verdict on block 70, which is known with this mark, after some replicas have named their last blocks.
 fn verdict(

@@ -6,9 +6,10 @@ use crate::clients::client::browser_core::{
 };
 use crate::clients::client::header_claims::Mark;
 use crate::clients::frames::browse_wire::{Entry, PageEnd, Query, Reply, Unavailable};
+use crate::common::key_changes::KeyChange;
+use crate::common::kv::KeyValue;
 use crate::common::proven_header::fixture::member;
 use crate::common::types::Sequence;
-use crate::execution::kv::{KeyChange, KeyValue};
 
 /// The key's present life begins in the middle of block 63, after two lives with the same versions.
 const BLOCKS: [(u64, &str); 6] =

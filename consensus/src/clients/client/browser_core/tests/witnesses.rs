@@ -5,16 +5,16 @@ use crate::clients::client::browser_core::{BrowserCore, NoReply, StateTally};
 use crate::clients::client::header_claims::Mark;
 use crate::clients::client::past_tally::PastTally;
 use crate::clients::frames::browse_wire::{Reply, Unavailable};
+use crate::common::kv::call::KeyRange;
 use crate::common::membership::Member;
 use crate::common::message::BlockHeader;
+use crate::common::past::{Cursor, Page, Selection};
 use crate::common::proven_header::fixture::{
     ROOT, certificate, early, grown, growth, late, member,
 };
+use crate::common::state_proof::{ProvenState, RowName, StateProof};
+use crate::common::transfer_target::TransferTarget;
 use crate::common::types::{ReplicaId, Sequence};
-use crate::execution::kv::call::KeyRange;
-use crate::execution::past::{Cursor, Page, Selection};
-use crate::execution::staging::TransferTarget;
-use crate::execution::state_proof::{ProvenState, RowName, StateProof};
 
 const PRUNED: NoReply = NoReply::Unavailable(Unavailable::Pruned(Sequence(9)));
 

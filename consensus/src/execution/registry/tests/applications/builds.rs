@@ -1,7 +1,7 @@
 //! Deployments that name their source, and the record of all deployments.
 
 use super::*;
-use crate::execution::applications::Build;
+use crate::common::applications::Build;
 use crate::execution::executor::Replay;
 use crate::execution::ledger::StoredBlock;
 

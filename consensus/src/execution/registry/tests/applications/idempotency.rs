@@ -1,8 +1,8 @@
 //! Calls with an idempotency key.
 
 use super::*;
+use crate::common::types::RequestPosition;
 use crate::execution::applications::IDEMPOTENCY_MS;
-use crate::execution::sessions::RequestPosition;
 
 const PAY: &str = r#"[{"Put":["a",1]}]"#;
 

@@ -1,7 +1,7 @@
 //! Deployments of modules. The simulator's application `module` tries their other rules.
 
 use super::*;
-use crate::execution::applications::{Advice, Inquiry};
+use crate::common::applications::{Advice, Inquiry};
 
 const BANK: &[u8] = include_bytes!("../../../../../../examples/modules/bank.wasm");
 
@@ -24,7 +24,7 @@ impl Consortium {
     }
 
     /// The fuel of a query of the bank.
-    fn fuel_of_query(&self) -> Result<u64, crate::execution::storage::StorageError> {
+    fn fuel_of_query(&self) -> Result<u64, crate::common::table::StorageError> {
         let query =
             applications::Request { kind: Kind::Query, application: "bank", json: r#""supply""# };
         let mut fuel = 0;

@@ -3,7 +3,7 @@
 use super::*;
 use crate::clients::frames::read_wire::{Consistency, Question};
 use crate::clients::server::reads::{Read, Reads};
-use crate::execution::applications::{Advice, Inquiry};
+use crate::common::applications::{Advice, Inquiry};
 use crate::execution::governance::{PROPOSAL_LIFE_MS, RecoveryPart, extended};
 use crate::host::{ReadOutput, ReadPermission};
 use conclave_application::Input;

@@ -1,0 +1,14 @@
+//! What clients and replicas say to each other about users' own applications.
+//!
+//! A client's [`Request`] is a call or a query, and its [`Answer`] has the writes or a [`Failure`]. An [`Inquiry`] asks for
+//! [`Advice`], such as a [`DryRun`], and changes nothing. A module's events are [`EventRecord`]s in the store.
+
+mod advice;
+mod builds;
+mod events;
+mod message;
+
+pub use advice::{Advice, DryRun, Inquiry};
+pub use builds::{Build, Version};
+pub use events::{BadEventId, EventHead, EventId, EventRecord, id_after};
+pub use message::{Answer, Failure, Kind, Request, Write};

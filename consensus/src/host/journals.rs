@@ -1,0 +1,69 @@
+//! Makes and reads the journal of whichever engine a cluster runs, without starting it.
+
+use crate::agreement::byzantine;
+use crate::agreement::engine::{JournalKey, Record};
+use crate::agreement::journaled::{Journaled, JournaledBatch, Standing};
+use crate::agreement::pbft::Pbft;
+use crate::agreement::raft::Raft;
+use crate::agreement::statements::prepared::verify_prepared_certificate;
+use crate::agreement::tendermint::Tendermint;
+use crate::agreement::tendermint::message::verify_polka;
+use crate::common::decision::Committed;
+use crate::common::membership::Membership;
+use crate::common::message::LedgerTip;
+use crate::common::protocols::Protocol;
+use conclave_crypto::digest::Digest;
+
+/// The records with which the journal of a new replica starts. They say that it has not voted before.
+#[must_use]
+pub fn initial_records(protocol: Protocol) -> Vec<Record> {
+    match protocol {
+        Protocol::Pbft | Protocol::Tendermint => byzantine::initial_records(),
+        Protocol::Raft => Raft::initial_records(),
+    }
+}
+
+/// Reads what the journal of a stopped replica holds beyond a ledger, which may be another replica's.
+///
+/// # Errors
+/// Which record is damaged.
+pub fn journaled(
+    protocol: Protocol,
+    records: Vec<(JournalKey, Vec<u8>)>,
+    tip: &LedgerTip,
+) -> Result<Journaled, String> {
+    match protocol {
+        Protocol::Pbft => Pbft::journaled(records, tip.height).map_err(|error| error.to_string()),
+        Protocol::Raft => Raft::journaled(records, tip).map_err(|error| error.to_string()),
+        Protocol::Tendermint => {
+            Tendermint::journaled(records, tip.height).map_err(|error| error.to_string())
+        }
+    }
+}
+
+/// Checks the proof that a batch from a journal came as far among these members as the journal says.
+///
+/// # Errors
+/// Why it proves nothing.
+pub fn verify_journaled(
+    protocol: Protocol,
+    cluster: &Digest,
+    membership: &Membership,
+    journaled: &JournaledBatch,
+) -> Result<(), String> {
+    let JournaledBatch { committed, standing } = journaled;
+    let Committed { sequence, batch, proof, .. } = committed;
+    match (protocol, standing) {
+        (Protocol::Pbft, Standing::Accepted(_)) => {
+            verify_prepared_certificate(cluster, membership, proof, *sequence, &batch.digest())
+                .map_err(|error| error.to_string())
+        }
+        (Protocol::Tendermint, Standing::Accepted(_)) => {
+            verify_polka(cluster, membership, proof, *sequence, &batch.digest())
+                .map_err(|error| error.to_string())
+        }
+        (Protocol::Pbft | Protocol::Tendermint, Standing::Decided) | (Protocol::Raft, _) => {
+            protocol.verify_certificate(cluster, membership, committed)
+        }
+    }
+}
