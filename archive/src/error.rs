@@ -2,9 +2,9 @@
 
 use conclave_config::ExitCode;
 use conclave_config::archive::Location;
-use conclave_consensus::common::table::StorageError;
-use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::snapshot_file::SnapshotError;
+use conclave_ledger::snapshot_file::SnapshotError;
+use conclave_protocol::table::StorageError;
+use conclave_protocol::types::Sequence;
 use std::fmt::Display;
 
 /// A failure, in one sentence. It names objects by their paths within the archive, and never has a credential.

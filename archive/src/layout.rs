@@ -1,7 +1,7 @@
 //! The names of an archive's objects, and the checksum that ends the small ones.
 
-use conclave_consensus::common::types::{Epoch, Sequence};
 use conclave_crypto::digest::digest;
+use conclave_protocol::types::{Epoch, Sequence};
 
 /// The format that this release writes, and the only one that it reads.
 pub(crate) const FORMAT: u32 = 1;

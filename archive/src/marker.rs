@@ -4,8 +4,8 @@ use crate::error::{ArchiveError, Cause};
 use crate::layout::{self, BLOCKS, FORMAT, MARKER, SEGMENT_ENDING, height_in};
 use crate::segment::{HEAD_BYTES, Head};
 use crate::store::Store;
-use conclave_consensus::common::types::Sequence;
 use conclave_crypto::Digest;
+use conclave_protocol::types::Sequence;
 use serde::{Deserialize, Serialize};
 
 const BYTES_MAX: u64 = 4096;

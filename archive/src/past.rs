@@ -4,16 +4,16 @@ use crate::error::{ArchiveError, Cause};
 use crate::origins::Rows;
 use crate::reading::{Archive, Listed};
 use crate::states::Step;
-use conclave_consensus::common::kv::Row;
-use conclave_consensus::common::kv::call::KeyRange;
-use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::common::message::BlockHeader;
-use conclave_consensus::common::past::{Change, Page, Place, Selection};
-use conclave_consensus::common::table::Table;
-use conclave_consensus::common::types::{Sequence, Timestamp};
-use conclave_consensus::execution::past::{Changed, Latest};
-use conclave_consensus::execution::snapshot_file::{self, Part};
 use conclave_crypto::Digest;
+use conclave_ledger::past::{Changed, Latest};
+use conclave_ledger::snapshot_file::{self, Part};
+use conclave_protocol::kv::Row;
+use conclave_protocol::kv::call::KeyRange;
+use conclave_protocol::membership::Genesis;
+use conclave_protocol::message::BlockHeader;
+use conclave_protocol::past::{Change, Page, Place, Selection};
+use conclave_protocol::table::Table;
+use conclave_protocol::types::{Sequence, Timestamp};
 use std::io::BufReader;
 
 /// The most memory for the keys that have changed since the snapshot.

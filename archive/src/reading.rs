@@ -7,13 +7,13 @@ use crate::layout::{
 use crate::marker::Marker;
 use crate::segment::{HEAD_BYTES, Head, OBJECT_BYTES_MAX, ProvenSegment, Segment};
 use crate::store::Store;
-use conclave_consensus::common::epoch_chain::{EpochChain, EpochLink};
-use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::common::message::{Change, EpochEnd};
-use conclave_consensus::common::types::{Epoch, Sequence};
-use conclave_consensus::common::version::ClusterVersion;
-use conclave_consensus::common::wire::{self, FRAME_BYTES_MAX};
 use conclave_crypto::Digest;
+use conclave_protocol::epoch_chain::{EpochChain, EpochLink};
+use conclave_protocol::membership::Genesis;
+use conclave_protocol::message::{Change, EpochEnd};
+use conclave_protocol::types::{Epoch, Sequence};
+use conclave_protocol::version::ClusterVersion;
+use conclave_protocol::wire::{self, FRAME_BYTES_MAX};
 use serde::{Deserialize, Serialize};
 use std::io::BufRead;
 

@@ -2,9 +2,9 @@
 
 use crate::reading::Archive;
 use crate::segment::{ProvenSegment, top_above};
-use conclave_consensus::clients::receipt::{AnyReceipt, CertifiedReceipt, Receipt};
-use conclave_consensus::common::message::results_tree;
-use conclave_consensus::common::types::RequestPosition;
+use conclave_protocol::message::results_tree;
+use conclave_protocol::receipt::{AnyReceipt, CertifiedReceipt, Receipt};
+use conclave_protocol::types::RequestPosition;
 
 impl Archive {
     /// The receipt of a request of this segment; `None` if it has no such request. It has the headers up to an anchor or a checkpoint.

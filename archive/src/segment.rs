@@ -6,17 +6,17 @@
 
 use crate::error::{ArchiveError, Cause};
 use crate::layout::{self, FORMAT, folder_end, with_checksum, without_checksum};
-use conclave_consensus::clients::receipt::{HEADERS_MAX, ran_as_client};
-use conclave_consensus::common::epoch_chain::EpochChain;
-use conclave_consensus::common::message::{BlockHeader, CheckpointCertificate};
-use conclave_consensus::common::state_proof::{ProvenState, RowName, RowProof, StateProof};
-use conclave_consensus::common::transfer_target::TransferTarget;
-use conclave_consensus::common::types::{ClientId, Sequence};
-use conclave_consensus::common::wire::{self, FRAME_BYTES_MAX, WireError};
-use conclave_consensus::execution::anchors::{Anchor, INTERVAL};
-use conclave_consensus::execution::governance::EventPrefixes;
-use conclave_consensus::execution::ledger::{BLOCK_BYTES_MAX, StoredBlock};
 use conclave_crypto::Digest;
+use conclave_ledger::ledger::{BLOCK_BYTES_MAX, StoredBlock};
+use conclave_protocol::anchors::{Anchor, INTERVAL};
+use conclave_protocol::epoch_chain::EpochChain;
+use conclave_protocol::governance::EventPrefixes;
+use conclave_protocol::message::{BlockHeader, CheckpointCertificate};
+use conclave_protocol::receipt::{HEADERS_MAX, ran_as_client};
+use conclave_protocol::state_proof::{ProvenState, RowName, RowProof, StateProof};
+use conclave_protocol::transfer_target::TransferTarget;
+use conclave_protocol::types::{ClientId, Sequence};
+use conclave_protocol::wire::{self, FRAME_BYTES_MAX, WireError};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 

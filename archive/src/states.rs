@@ -3,9 +3,9 @@
 use crate::error::{ArchiveError, Cause};
 use crate::reading::{Archive, Listed};
 use crate::segment::ProvenSegment;
-use conclave_consensus::common::message::{BlockHeader, CheckpointCertificate, EpochEnd};
-use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::ledger::StoredBlock;
+use conclave_ledger::ledger::StoredBlock;
+use conclave_protocol::message::{BlockHeader, CheckpointCertificate, EpochEnd};
+use conclave_protocol::types::Sequence;
 
 /// A proven block, with what the archive has for executing it.
 #[derive(Debug)]

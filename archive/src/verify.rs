@@ -4,11 +4,11 @@ use crate::error::{ArchiveError, Cause};
 use crate::layout::{self, folder_start};
 use crate::memory::{LAST_CHECK, Memory, Seen, first_snapshot};
 use crate::reading::{Archive, Listed};
-use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::common::message::BlockHeader;
-use conclave_consensus::common::types::{Sequence, Timestamp};
-use conclave_consensus::execution::snapshot_file;
 use conclave_crypto::digest::{Digest, Hasher};
+use conclave_ledger::snapshot_file;
+use conclave_protocol::membership::Genesis;
+use conclave_protocol::message::BlockHeader;
+use conclave_protocol::types::{Sequence, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::io::{self, BufRead, BufReader, Read};
 

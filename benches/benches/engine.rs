@@ -5,19 +5,17 @@
 //! of all n replicas counts.
 
 use conclave_benches::put;
-use conclave_consensus::agreement::byzantine::EngineConfig;
-use conclave_consensus::agreement::engine::{Engine, Input, To};
-use conclave_consensus::agreement::pbft::Pbft;
-use conclave_consensus::common::decision::{Checkpointed, Committed};
-use conclave_consensus::common::epoch_ends::EpochEnds;
-use conclave_consensus::common::membership::{
-    ClientEntry, Genesis, Limits, Member, Membership, Role,
-};
-use conclave_consensus::common::message::{LedgerTip, SignedRequest};
-use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, SessionId, Timestamp};
 use conclave_consensus::host::{LedgerTask, ReplicaEvent, ReplicaHost, ReplicaOutput};
 use conclave_crypto::digest::{Digest, digest};
 use conclave_crypto::keys::SecretKey;
+use conclave_engines::byzantine::EngineConfig;
+use conclave_engines::engine::{Engine, Input, To};
+use conclave_engines::pbft::Pbft;
+use conclave_protocol::decision::{Checkpointed, Committed};
+use conclave_protocol::epoch_ends::EpochEnds;
+use conclave_protocol::membership::{ClientEntry, Genesis, Limits, Member, Membership, Role};
+use conclave_protocol::message::{LedgerTip, SignedRequest};
+use conclave_protocol::types::{Epoch, ReplicaId, Sequence, SessionId, Timestamp};
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,19 +1,17 @@
 //! The cost of execution: blocks of 32 signed puts into a ledger on RocksDB, attested and answered.
 
 use conclave_benches::put;
-use conclave_consensus::common::decision::Committed;
-use conclave_consensus::common::membership::{
-    ClientEntry, Genesis, Limits, Member, Membership, Role,
-};
-use conclave_consensus::common::message::{Batch, Request, RequestBody, SignedRequest};
-use conclave_consensus::common::outcome::Outcome;
-use conclave_consensus::common::types::{Epoch, ReplicaId, SessionId, Timestamp};
-use conclave_consensus::common::wire;
-use conclave_consensus::execution::executor::Executor;
-use conclave_consensus::execution::kv::KeyValueStore;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
+use conclave_ledger::executor::Executor;
+use conclave_ledger::kv::KeyValueStore;
 use conclave_node::storage::{Kind, RocksStorage, SharedResources};
+use conclave_protocol::decision::Committed;
+use conclave_protocol::membership::{ClientEntry, Genesis, Limits, Member, Membership, Role};
+use conclave_protocol::message::{Batch, Request, RequestBody, SignedRequest};
+use conclave_protocol::outcome::Outcome;
+use conclave_protocol::types::{Epoch, ReplicaId, SessionId, Timestamp};
+use conclave_protocol::wire;
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use std::sync::Arc;
 use std::time::{Duration, Instant};

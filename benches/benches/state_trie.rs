@@ -1,11 +1,11 @@
 //! The cost of a checkpoint's root: folding changed rows into a trie of many.
 
-use conclave_consensus::common::table::Table;
-use conclave_consensus::execution::memory_storage::MemoryStorage;
-use conclave_consensus::execution::state_trie::{self, DirtyLeaf};
-use conclave_consensus::execution::storage::{Durability, Storage};
 use conclave_crypto::digest::Digest;
+use conclave_ledger::memory_storage::MemoryStorage;
+use conclave_ledger::state_trie::{self, DirtyLeaf};
+use conclave_ledger::storage::{Durability, Storage};
 use conclave_node::storage::{Kind, RocksStorage, SharedResources};
+use conclave_protocol::table::Table;
 use criterion::{BatchSize, BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use rand::{RngExt as _, SeedableRng as _};
 
@@ -18,7 +18,7 @@ fn row(number: u32, version: u32) -> (Digest, DirtyLeaf) {
     let key = format!("bench/{number:06}").into_bytes();
     let value = [number.to_le_bytes(), version.to_le_bytes()].concat();
     (
-        conclave_consensus::common::state_trie::path(Table::Store, &key),
+        conclave_protocol::state_trie::path(Table::Store, &key),
         DirtyLeaf::new(Table::Store, &key, Some(&value)),
     )
 }

@@ -1,14 +1,12 @@
 //! The cost of encoding and decoding: batches as they travel, votes as they are signed.
 
 use conclave_benches::{batch, request};
-use conclave_consensus::common::message::{
-    Attestation, Batch, Checkpoint, CheckpointVote, SignedRequest,
-};
-use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence};
-use conclave_consensus::common::wire::{self, FRAME_BYTES_MAX};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::signature::Signed;
+use conclave_protocol::message::{Attestation, Batch, Checkpoint, CheckpointVote, SignedRequest};
+use conclave_protocol::types::{Epoch, ReplicaId, Sequence};
+use conclave_protocol::wire::{self, FRAME_BYTES_MAX};
 use criterion::{BatchSize, BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use std::hint::black_box;
 

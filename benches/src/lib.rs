@@ -7,12 +7,12 @@
 
 pub mod compare;
 
-use conclave_consensus::common::kv::{Operation, Transaction};
-use conclave_consensus::common::message::{Batch, Request, RequestBody, SignedRequest};
-use conclave_consensus::common::types::{RequestNumber, SessionId, Timestamp};
-use conclave_consensus::common::wire;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
+use conclave_protocol::kv::{Operation, Transaction};
+use conclave_protocol::message::{Batch, Request, RequestBody, SignedRequest};
+use conclave_protocol::types::{RequestNumber, SessionId, Timestamp};
+use conclave_protocol::wire;
 use std::sync::Arc;
 
 /// A signed put of a value of `bytes` bytes, the `number`th of session 1, for the cluster

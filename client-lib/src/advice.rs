@@ -1,10 +1,10 @@
 //! Asks the replicas about an application: its deployments, the forms of its inputs, and why one is malformed.
 
 use conclave_application::{Forms, Input};
-use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::common::applications::{Advice, Failure, Inquiry, Kind};
-use conclave_consensus::common::version::ClusterVersion;
-use conclave_consensus::execution::governance::{DeployRun, Operation, Reply};
+use conclave_protocol::applications::{Advice, Failure, Inquiry, Kind};
+use conclave_protocol::frames::read_wire::Consistency;
+use conclave_protocol::governance::{DeployRun, Operation, Reply};
+use conclave_protocol::version::ClusterVersion;
 use std::time::Instant;
 
 use crate::applications::{ApplicationError, Replied, input_of, reason_with};

@@ -15,18 +15,18 @@
 //! ```
 
 pub use conclave_application::Application;
-pub use conclave_consensus::common::applications::Failure;
+pub use conclave_protocol::applications::Failure;
 
 use conclave_application::{Input, Json};
+use conclave_client_core::client_core::Proven;
 use conclave_config::ExitCode;
-use conclave_consensus::clients::client::client_core::Proven;
-use conclave_consensus::clients::receipt::{Proof, Receipt};
-use conclave_consensus::common::applications::{Answer, Inquiry, Kind, Request};
-use conclave_consensus::common::epoch_chain::EpochLink;
-use conclave_consensus::common::kv;
-use conclave_consensus::common::outcome::{Outcome, Refusal};
-use conclave_consensus::common::types::{RequestPosition, Sequence};
-use conclave_consensus::execution::governance::{Deployments, Operation, Reply};
+use conclave_protocol::applications::{Answer, Inquiry, Kind, Request};
+use conclave_protocol::epoch_chain::EpochLink;
+use conclave_protocol::governance::{Deployments, Operation, Reply};
+use conclave_protocol::kv;
+use conclave_protocol::outcome::{Outcome, Refusal};
+use conclave_protocol::receipt::{Proof, Receipt};
+use conclave_protocol::types::{RequestPosition, Sequence};
 use serde::de::IgnoredAny;
 use std::sync::Arc;
 use std::time::{Duration, Instant};

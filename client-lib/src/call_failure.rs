@@ -1,8 +1,8 @@
 //! The error of calls, listings, watches and leases.
 
 use conclave_config::ExitCode;
-use conclave_consensus::common::kv::call::CallError;
-use conclave_consensus::common::outcome::Refusal;
+use conclave_protocol::kv::call::CallError;
+use conclave_protocol::outcome::Refusal;
 
 use crate::error::{ClientError, refusal_words};
 

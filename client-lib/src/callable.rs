@@ -1,10 +1,10 @@
 //! Clients that may call only some applications. They need cluster version 5.
 
-use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::common::types::ClientId;
-use conclave_consensus::common::version::ClusterVersion;
-use conclave_consensus::execution::governance::CLIENTS_PER_PAGE;
-use conclave_consensus::execution::governance::extended::{Denial, Operation, Reply};
+use conclave_protocol::frames::read_wire::Consistency;
+use conclave_protocol::governance::CLIENTS_PER_PAGE;
+use conclave_protocol::governance::extended::{Denial, Operation, Reply};
+use conclave_protocol::types::ClientId;
+use conclave_protocol::version::ClusterVersion;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 

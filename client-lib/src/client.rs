@@ -1,18 +1,18 @@
 //! The client: its connection, its settings, and the ways in which its other files reach the driver.
 
+use conclave_client_core::announced_seals::AnnouncedSeals;
+use conclave_client_core::client_core::{Order, Proven, Signing};
 use conclave_config::home::client_config::ClientHome;
-use conclave_consensus::clients::client::announced_seals::AnnouncedSeals;
-use conclave_consensus::clients::client::client_core::{Order, Proven, Signing};
-use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::clients::sealing::Readers;
-use conclave_consensus::common::epoch_chain::EpochChain;
-use conclave_consensus::common::membership::{ClientEntry, Genesis, Limits, Member};
-use conclave_consensus::common::message::SignedRequest;
-use conclave_consensus::common::outcome::{Refusal, State};
-use conclave_consensus::common::types::ClientId;
-use conclave_consensus::common::version::ClusterVersion;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
+use conclave_protocol::epoch_chain::EpochChain;
+use conclave_protocol::frames::read_wire::Consistency;
+use conclave_protocol::membership::{ClientEntry, Genesis, Limits, Member};
+use conclave_protocol::message::SignedRequest;
+use conclave_protocol::outcome::{Refusal, State};
+use conclave_protocol::sealing::Readers;
+use conclave_protocol::types::ClientId;
+use conclave_protocol::version::ClusterVersion;
 use std::panic::{AssertUnwindSafe, RefUnwindSafe, UnwindSafe};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};

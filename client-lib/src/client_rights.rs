@@ -1,9 +1,9 @@
 //! Keeps the addition or revocation of a client from leaving rights that nobody has asked for. Execution cannot know what was meant.
 
-use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::common::membership::Role;
-use conclave_consensus::common::types::ClientId;
-use conclave_consensus::execution::governance::{ClientRow, Operation, Overview, Reply};
+use conclave_protocol::frames::read_wire::Consistency;
+use conclave_protocol::governance::{ClientRow, Operation, Overview, Reply};
+use conclave_protocol::membership::Role;
+use conclave_protocol::types::ClientId;
 
 use crate::client::Client;
 use crate::error::ClientError;

@@ -1,6 +1,6 @@
 //! This machine's wall clock.
 
-use conclave_consensus::common::types::Timestamp;
+use conclave_protocol::types::Timestamp;
 use std::time::UNIX_EPOCH;
 
 /// This machine's time, as the ledger counts it.

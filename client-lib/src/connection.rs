@@ -13,16 +13,16 @@ mod stranger;
 
 use bytes::Bytes;
 use conclave_config::dial::{ATTEMPT_DELAY, Host, Resolver, connect_first, in_turn};
-use conclave_consensus::common::in_flight::{Transmission, Unacknowledged};
-use conclave_consensus::common::message::EpochEnd;
-use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::common::wire::FRAME_BYTES_MAX;
 use conclave_crypto::TlsRefusal;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::framing::{
     CloseCode, FRAME_HEADER, FrameAssembler, Hello, PROTOCOL_VERSION, Role, frame_header,
 };
 use conclave_crypto::tls::SERVER_NAME;
+use conclave_protocol::in_flight::{Transmission, Unacknowledged};
+use conclave_protocol::message::EpochEnd;
+use conclave_protocol::types::ReplicaId;
+use conclave_protocol::wire::FRAME_BYTES_MAX;
 use parking_lot::{Mutex, MutexGuard};
 use quinn::{Connection, ConnectionError, RecvStream, SendStream};
 use rand::RngExt as _;

@@ -4,12 +4,12 @@
 //! the block is refused as too large. The same holds for the rows that an organization's requests
 //! examine. A refused transaction has no effect, so it is safe to submit it again.
 
-use conclave_consensus::clients::client::client_session::Completion;
-use conclave_consensus::common::kv::Answer;
-use conclave_consensus::common::kv::limits::{
+use conclave_client_core::client_session::Completion;
+use conclave_protocol::kv::Answer;
+use conclave_protocol::kv::limits::{
     ANSWER_BYTES_MAX, BLOCK_ANSWER_BYTES_MAX, is_refused_by_full_block,
 };
-use conclave_consensus::common::outcome::{Outcome, Refusal};
+use conclave_protocol::outcome::{Outcome, Refusal};
 
 /// How often a transaction is submitted at most. A refusal does not say whose reads used up the capacity, so one that
 /// reads too much by itself may be repeated too.

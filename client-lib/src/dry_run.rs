@@ -1,11 +1,11 @@
 //! Dry runs, which show what a call would do now. The ledger does not record a dry run, but the replicas see its input.
 
 use conclave_application::Input;
-use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::common::applications::{Advice, DryRun, Inquiry};
-use conclave_consensus::common::kv;
-use conclave_consensus::common::outcome::State;
-use conclave_consensus::common::version::ClusterVersion;
+use conclave_protocol::applications::{Advice, DryRun, Inquiry};
+use conclave_protocol::frames::read_wire::Consistency;
+use conclave_protocol::kv;
+use conclave_protocol::outcome::State;
+use conclave_protocol::version::ClusterVersion;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 

@@ -1,11 +1,11 @@
 //! The errors that callers of the client get.
 
 use conclave_config::{ConfigError, ExitCode};
-use conclave_consensus::clients::sealing::{SealError, Withheld};
-use conclave_consensus::common::authorize::LIMITED_CALLER;
-use conclave_consensus::common::outcome::Refusal;
-use conclave_consensus::common::types::Sequence;
 use conclave_crypto::SigningError;
+use conclave_protocol::authorize::LIMITED_CALLER;
+use conclave_protocol::outcome::Refusal;
+use conclave_protocol::sealing::{SealError, Withheld};
+use conclave_protocol::types::Sequence;
 use std::io;
 use std::path::PathBuf;
 
@@ -318,7 +318,7 @@ fn no_answer(answered: usize, of: usize, needed: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_consensus::clients::sealing::Cause;
+    use conclave_protocol::sealing::Cause;
 
     fn unreachable(unknown: bool) -> ClientError {
         ClientError::Unreachable { answered: 1, of: 4, needed: 2, unknown, why: String::new() }

@@ -13,21 +13,21 @@
 //! # }
 //! ```
 
-pub use conclave_consensus::clients::events::{Event, Gap};
-pub use conclave_consensus::common::applications::{EventId, EventRecord};
+pub use conclave_client_core::events::{Event, Gap};
+pub use conclave_protocol::applications::{EventId, EventRecord};
 
+use conclave_client_core::events::EventCursor;
+use conclave_client_core::watch::WatchOptions;
 use conclave_config::ExitCode;
-use conclave_consensus::clients::client::watch::WatchOptions;
-use conclave_consensus::clients::events::EventCursor;
-use conclave_consensus::clients::frames::page_wire::PageQuery;
-use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::common::applications::{Advice, EventHead, Inquiry};
-use conclave_consensus::common::kv::call::{CallError, EventKind, KeyRange, Range};
-use conclave_consensus::common::kv::prefix_end;
-use conclave_consensus::common::version::ClusterVersion;
-use conclave_consensus::common::wire;
-use conclave_consensus::execution::governance::EventPrefixes;
-use conclave_consensus::execution::governance::extended::{Operation, Reply};
+use conclave_protocol::applications::{Advice, EventHead, Inquiry};
+use conclave_protocol::frames::page_wire::PageQuery;
+use conclave_protocol::frames::read_wire::Consistency;
+use conclave_protocol::governance::EventPrefixes;
+use conclave_protocol::governance::extended::{Operation, Reply};
+use conclave_protocol::kv::call::{CallError, EventKind, KeyRange, Range};
+use conclave_protocol::kv::prefix_end;
+use conclave_protocol::version::ClusterVersion;
+use conclave_protocol::wire;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 

@@ -1,23 +1,23 @@
 //! Operations of governance: proposals, votes, and changes of replicas and clients.
 
-pub use conclave_consensus::common::join::Join;
-pub use conclave_consensus::common::membership::Role;
-pub use conclave_consensus::execution::governance::extended::LimitedClient;
-pub use conclave_consensus::execution::governance::{Denial, Motion, Operation, Reply};
 pub use conclave_crypto::signature::Signed;
+pub use conclave_protocol::governance::extended::LimitedClient;
+pub use conclave_protocol::governance::{Denial, Motion, Operation, Reply};
+pub use conclave_protocol::join::Join;
+pub use conclave_protocol::membership::Role;
 
+use conclave_client_core::client_core::Proven;
 use conclave_config::ExitCode;
-use conclave_consensus::clients::client::client_core::Proven;
-use conclave_consensus::clients::frames::introduction::Introduction;
-use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::clients::receipt::Receipt;
-use conclave_consensus::common::configuration::GOVERNANCE_BYTES_MAX;
-use conclave_consensus::common::membership::{ClientEntry, Member};
-use conclave_consensus::common::message::SignedRequest;
-use conclave_consensus::common::outcome::Outcome;
-use conclave_consensus::common::types::{ClientId, Sequence, Timestamp};
-use conclave_consensus::common::version::ClusterVersion;
-use conclave_consensus::execution::governance::{Overview, extended};
+use conclave_protocol::configuration::GOVERNANCE_BYTES_MAX;
+use conclave_protocol::frames::introduction::Introduction;
+use conclave_protocol::frames::read_wire::Consistency;
+use conclave_protocol::governance::{Overview, extended};
+use conclave_protocol::membership::{ClientEntry, Member};
+use conclave_protocol::message::SignedRequest;
+use conclave_protocol::outcome::Outcome;
+use conclave_protocol::receipt::Receipt;
+use conclave_protocol::types::{ClientId, Sequence, Timestamp};
+use conclave_protocol::version::ClusterVersion;
 use std::time::{Duration, Instant};
 
 use crate::client::Client;
@@ -152,9 +152,8 @@ impl Client {
         motion: &extended::Motion,
     ) -> Result<Governed, GovernError> {
         let called = Instant::now();
-        if let extended::Motion::Configure { setup, .. } = motion {
-            check_unopened(setup)?;
-        }
+        let extended::Motion::Configure { setup, .. } = motion;
+        check_unopened(setup)?;
         if !self.has_version_4().await
             && !self.overview().await?.configuration.has(ClusterVersion::FOURTH)
         {

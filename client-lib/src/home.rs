@@ -7,7 +7,7 @@
 pub use conclave_config::ConfigError;
 pub use conclave_config::genesis::load as load_genesis;
 pub use conclave_config::home::client_config::ClientHome;
-pub use conclave_consensus::common::membership::Genesis;
+pub use conclave_protocol::membership::Genesis;
 
 /// Reads a client's key, which may have a passphrase or be held by an SSH agent.
 pub mod client_key {

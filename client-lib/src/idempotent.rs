@@ -1,10 +1,10 @@
 //! Calls of applications that may be repeated, also by another process.
 
-use conclave_consensus::common::applications::{Advice, Failure, Inquiry, Kind, Request};
-use conclave_consensus::common::outcome::Outcome;
-use conclave_consensus::common::types::RequestPosition;
-use conclave_consensus::common::version::ClusterVersion;
-use conclave_consensus::common::wire;
+use conclave_protocol::applications::{Advice, Failure, Inquiry, Kind, Request};
+use conclave_protocol::outcome::Outcome;
+use conclave_protocol::types::RequestPosition;
+use conclave_protocol::version::ClusterVersion;
+use conclave_protocol::wire;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 

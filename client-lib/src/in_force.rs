@@ -1,9 +1,9 @@
 //! Learns which versions of applications and which expulsions are in force, and lets a vote on them wait until no client can miss it.
 
-use conclave_consensus::clients::client::announced_seals::AnnouncedSeals;
-use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::governance::{InForce, Motion, Operation, Overview, Reply};
+use conclave_client_core::announced_seals::AnnouncedSeals;
+use conclave_protocol::frames::read_wire::Consistency;
+use conclave_protocol::governance::{InForce, Motion, Operation, Overview, Reply};
+use conclave_protocol::types::Sequence;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::time::timeout_at;

@@ -18,7 +18,7 @@ pub use crate::session_file::Turn;
 pub use crate::status::{ReplicaStatus, version_3_height};
 pub use crate::stored_members::StoredMembers;
 pub use crate::watch::{WatchControl, WatchStream};
-pub use conclave_consensus::clients::client::client_core::Signing;
+pub use conclave_client_core::client_core::Signing;
 
 /// A random value for the benchmark. The generator is generic, and would take a third of the benchmark's time if it were
 /// compiled in the command line, which the everyday build does not optimize.

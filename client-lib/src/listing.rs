@@ -1,14 +1,14 @@
 //! Reads at a revision, which add no block: the barrier, listings of any size, and transactions that only read.
 
-use conclave_consensus::clients::client::page_reader::{self, Freshness, Paged};
-use conclave_consensus::clients::frames::page_wire::{PageBatch, PageQuery, PageReply, Tip};
-use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::common::kv::Answer;
-use conclave_consensus::common::kv::call::{
+use conclave_client_core::page_reader::{self, Freshness, Paged};
+use conclave_protocol::frames::page_wire::{PageBatch, PageQuery, PageReply, Tip};
+use conclave_protocol::frames::read_wire::Consistency;
+use conclave_protocol::kv::Answer;
+use conclave_protocol::kv::call::{
     Call, CallError, Compare, Entry, KeyRange, Op, OpResult, Range, RangeResult, Response,
     Revision, Target, Txn, TxnResult,
 };
-use conclave_consensus::common::outcome::Refusal;
+use conclave_protocol::outcome::Refusal;
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 

@@ -1,8 +1,8 @@
 //! Reads the names that organizations have given their clients.
 
-use conclave_consensus::common::types::ClientId;
-use conclave_consensus::common::version::ClusterVersion;
-use conclave_consensus::execution::governance::{CLIENTS_PER_PAGE, Operation, Reply};
+use conclave_protocol::governance::{CLIENTS_PER_PAGE, Operation, Reply};
+use conclave_protocol::types::ClientId;
+use conclave_protocol::version::ClusterVersion;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::client::Client;

@@ -3,10 +3,10 @@
 use conclave_config::ConfigError;
 use conclave_config::home::client_config::ClientConfig;
 use conclave_config::home::own_replicas::{self, FILE_NAME};
-use conclave_consensus::common::epoch_chain::EpochChain;
-use conclave_consensus::common::membership::{Genesis, Member};
-use conclave_consensus::common::types::Epoch;
 use conclave_crypto::PublicKey;
+use conclave_protocol::epoch_chain::EpochChain;
+use conclave_protocol::membership::{Genesis, Member};
+use conclave_protocol::types::Epoch;
 
 /// The keys that a home lists.
 pub(crate) fn load(

@@ -8,10 +8,10 @@
 //! The file also records a loss that was noticed, since a ledger that has grown again no longer shows it. No client of the
 //! home works until its user accepts the loss by removing the file.
 
+use conclave_client_core::continuity::Loss;
 use conclave_config::home::client_config::ClientHome;
-use conclave_consensus::clients::client::continuity::Loss;
-use conclave_consensus::common::types::Sequence;
 use conclave_crypto::digest::Digest;
+use conclave_protocol::types::Sequence;
 use serde::{Deserialize, Serialize};
 use std::fs::OpenOptions;
 use std::io::{self, Read as _, Seek as _, Write as _};

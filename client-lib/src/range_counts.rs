@@ -3,7 +3,7 @@
 //! etcd's clients list a range in pages, all at one revision, and each reply has the number of all keys that follow. Counting them
 //! for each page would cost the square of the range's size. The number for one revision never changes, so a client remembers it.
 
-use conclave_consensus::common::kv::call::{Bounds, KeyRange, Range, RangeResult, Revision};
+use conclave_protocol::kv::call::{Bounds, KeyRange, Range, RangeResult, Revision};
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
 

@@ -1,6 +1,6 @@
 //! A renewal that waits for the call which it will share with others.
 
-use conclave_consensus::common::kv::call::{LeaseId, Renewal, Revision};
+use conclave_protocol::kv::call::{LeaseId, Renewal, Revision};
 use std::time::Instant;
 use tokio::sync::oneshot;
 

@@ -17,10 +17,8 @@
 //! An extra blank line moves all operations after it into the next part. [`parse`] refuses a script where this has
 //! certainly happened, and [`warning`] warns of one where it has probably happened.
 
-use conclave_consensus::common::kv::call::{self, Delete, KeyRange, Op, Put, Range, Txn};
-use conclave_consensus::common::kv::{
-    Compare, Operation, Relation, Target, Transaction, prefix_end,
-};
+use conclave_protocol::kv::call::{self, Delete, KeyRange, Op, Put, Range, Txn};
+use conclave_protocol::kv::{Compare, Operation, Relation, Target, Transaction, prefix_end};
 
 use crate::text::{looks_like_option, unescape};
 

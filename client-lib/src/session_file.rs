@@ -23,9 +23,9 @@
 //! the cluster closes it. A home that cannot be written, such as a mounted secret, is therefore used without session
 //! files.
 
-use conclave_consensus::clients::client::client_session::Handover;
-use conclave_consensus::common::types::{ClientId, SessionId};
+use conclave_client_core::client_session::Handover;
 use conclave_crypto::digest::Digest;
+use conclave_protocol::types::{ClientId, SessionId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::fs::{File, OpenOptions, TryLockError};

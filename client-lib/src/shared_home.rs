@@ -1,8 +1,8 @@
 //! A client's home in a form from which several connections can start.
 
 use conclave_config::home::client_config::{ClientConfig, ClientHome};
-use conclave_consensus::common::membership::{ClientEntry, Genesis};
 use conclave_crypto::{Digest, SecretKey};
+use conclave_protocol::membership::{ClientEntry, Genesis};
 use std::sync::Arc;
 
 /// A [`ClientHome`] whose key is shared, since a secret key is never copied.

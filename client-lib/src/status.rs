@@ -1,8 +1,8 @@
 //! The status of a replica, as the driver collects it and a caller sees it.
 
-use conclave_consensus::clients::frames::client_wire::{NodeStatus, StatusDetails};
-use conclave_consensus::common::membership::Member;
-use conclave_consensus::common::types::Sequence;
+use conclave_protocol::frames::client_wire::{NodeStatus, StatusDetails};
+use conclave_protocol::membership::Member;
+use conclave_protocol::types::Sequence;
 
 /// One replica's row in the result of `Client::status`.
 #[derive(Debug, Clone)]

@@ -3,24 +3,24 @@
 //! A [`Put`], [`Delete`], [`Range`] or [`Txn`] converts into the [`Call`] that [`Client::call`] takes. The [`lease`](crate::lease)
 //! module has an example.
 
-pub use conclave_consensus::clients::frames::page_wire::Tip;
-pub use conclave_consensus::common::kv::Relation;
-pub use conclave_consensus::common::kv::call::{
+pub use conclave_protocol::frames::page_wire::Tip;
+pub use conclave_protocol::kv::Relation;
+pub use conclave_protocol::kv::call::{
     Bounds, Call, CallError, Compare, Delete, DeleteResult, Entry, Event, EventKind, KeyRange,
     LeaseCall, LeaseId, LeaseResponse, Op, OpResult, Put, PutLease, PutResult, Range, RangeResult,
     Response, Revision, SortBy, Target, Txn, TxnResult,
 };
 
-use conclave_consensus::clients::client::client_core::Proven;
-use conclave_consensus::clients::client::client_session::Completion;
-use conclave_consensus::clients::frames::page_wire::PageQuery;
-use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::clients::receipt::{Proof, Receipt};
-use conclave_consensus::common::epoch_chain::EpochLink;
-use conclave_consensus::common::kv::call::Reply;
-use conclave_consensus::common::outcome::Outcome;
-use conclave_consensus::common::types::{RequestPosition, Sequence};
-use conclave_consensus::common::version::ClusterVersion;
+use conclave_client_core::client_core::Proven;
+use conclave_client_core::client_session::Completion;
+use conclave_protocol::epoch_chain::EpochLink;
+use conclave_protocol::frames::page_wire::PageQuery;
+use conclave_protocol::frames::read_wire::Consistency;
+use conclave_protocol::kv::call::Reply;
+use conclave_protocol::outcome::Outcome;
+use conclave_protocol::receipt::{Proof, Receipt};
+use conclave_protocol::types::{RequestPosition, Sequence};
+use conclave_protocol::version::ClusterVersion;
 use std::borrow::Cow;
 use std::time::Instant;
 

@@ -6,9 +6,9 @@
 use conclave_config::ConfigError;
 use conclave_config::home::client_config::ClientConfig;
 use conclave_config::home::members_file::MembersFile;
-use conclave_consensus::common::epoch_chain::EpochChain;
-use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::common::roster::{Learner, Stage};
+use conclave_protocol::epoch_chain::EpochChain;
+use conclave_protocol::membership::Genesis;
+use conclave_protocol::roster::{Learner, Stage};
 use std::path::{Path, PathBuf};
 
 /// The members file, as it was read or last written.

@@ -1,17 +1,17 @@
 //! Transactions: compares, and the reads and writes that run if they hold. They work at every cluster version.
 
-pub use conclave_consensus::common::kv::{
+pub use conclave_protocol::kv::{
     Compare, KeyValue, Operation, OperationResult, Relation, Target, Transaction,
 };
 
-use conclave_consensus::clients::client::client_core::Proven;
-use conclave_consensus::clients::client::client_session::Completion;
-use conclave_consensus::clients::receipt::{Proof, Receipt};
-use conclave_consensus::common::epoch_chain::EpochLink;
-use conclave_consensus::common::kv::{Answer, prefix_end};
-use conclave_consensus::common::outcome::{Outcome, State};
-use conclave_consensus::common::types::{Sequence, Timestamp};
-use conclave_consensus::common::wire;
+use conclave_client_core::client_core::Proven;
+use conclave_client_core::client_session::Completion;
+use conclave_protocol::epoch_chain::EpochLink;
+use conclave_protocol::kv::{Answer, prefix_end};
+use conclave_protocol::outcome::{Outcome, State};
+use conclave_protocol::receipt::{Proof, Receipt};
+use conclave_protocol::types::{Sequence, Timestamp};
+use conclave_protocol::wire;
 use std::borrow::Cow;
 use std::time::Instant;
 

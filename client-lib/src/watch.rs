@@ -1,11 +1,11 @@
 //! Watches: the changes of keys, complete, in order, and each confirmed by f+1 replicas.
 
-use conclave_consensus::clients::client::watch::{
+use conclave_client_core::watch::{
     Barrier, StreamId, UNREAD_BYTES_MAX, Update, WatchId, WatchOptions,
 };
-use conclave_consensus::clients::frames::page_wire::PageQuery;
-use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::common::kv::call::{Event, Revision};
+use conclave_protocol::frames::page_wire::PageQuery;
+use conclave_protocol::frames::read_wire::Consistency;
+use conclave_protocol::kv::call::{Event, Revision};
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;

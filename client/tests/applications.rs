@@ -5,7 +5,7 @@ use crate::sequencer::{FIRST_FREE, Mode, Sequencer};
 
 use conclave_application::{Application, Caller, Refused, State};
 use conclave_client::{ApplicationError, Client};
-use conclave_consensus::clients::receipt::Receipt;
+use conclave_protocol::receipt::Receipt;
 use std::time::Duration;
 
 /// The types of the sequencer's application; its code never runs.

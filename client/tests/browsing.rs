@@ -7,11 +7,11 @@ use crate::sequencer::{Mode, Sequencer};
 
 use conclave_client::Client;
 use conclave_client::browse::{Browser, HistoryOptions};
-use conclave_consensus::clients::frames::browse_wire::{Entry, PageEnd, Query, Reply, Unavailable};
-use conclave_consensus::common::kv::{Operation, Transaction};
-use conclave_consensus::common::message::{SignedRequest, result_leaf};
-use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::signature::Signature;
+use conclave_protocol::frames::browse_wire::{Entry, PageEnd, Query, Reply, Unavailable};
+use conclave_protocol::kv::{Operation, Transaction};
+use conclave_protocol::message::{SignedRequest, result_leaf};
+use conclave_protocol::types::ReplicaId;
 use serde_json::{Value, json};
 use std::sync::{Arc, OnceLock};
 

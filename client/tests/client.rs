@@ -4,11 +4,11 @@ use crate::sequencer;
 
 use conclave_client::{Client, ClientError, Swapped};
 use conclave_config::ExitCode;
-use conclave_consensus::clients::receipt::Receipt;
-use conclave_consensus::common::kv::{Operation, Transaction};
-use conclave_consensus::common::message::RequestBody;
-use conclave_consensus::common::types::SessionId;
 use conclave_crypto::keys::SecretKey;
+use conclave_protocol::kv::{Operation, Transaction};
+use conclave_protocol::message::RequestBody;
+use conclave_protocol::receipt::Receipt;
+use conclave_protocol::types::SessionId;
 use sequencer::{Mode, Sequencer};
 use std::time::Duration;
 

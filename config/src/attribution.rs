@@ -1,6 +1,6 @@
 //! Says whose key has signed something. Only the genesis can tell, because a quorum can list any key under any name.
 
-use conclave_consensus::common::membership::{Genesis, Member};
+use conclave_protocol::membership::{Genesis, Member};
 use serde_json::{Value, json};
 use std::fmt;
 

@@ -6,7 +6,7 @@
 use crate::bounded;
 use crate::error::ConfigError;
 use crate::files::replace_file;
-use conclave_consensus::common::membership::{Genesis, Member};
+use conclave_protocol::membership::{Genesis, Member};
 use std::net::SocketAddr;
 use std::path::Path;
 

@@ -2,7 +2,7 @@
 
 use crate::error::ConfigError;
 use crate::parse::nearest::nearest;
-use conclave_consensus::common::protocols::{Algorithm, Protocol};
+use conclave_protocol::protocols::{Algorithm, Protocol};
 
 /// All names, for a message that says what is expected.
 pub(crate) const NAMES: &str = r#""pbft", "tendermint", "raft", "paxos", "vsr" or "zab""#;
@@ -52,7 +52,7 @@ pub(crate) fn check_replicas(protocol: Algorithm, count: usize) -> Result<(), St
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_consensus::common::quorum::Faults;
+    use conclave_protocol::quorum::Faults;
 
     #[test]
     fn every_name_is_parsed_listed_and_known_to_the_quorums() {

@@ -4,9 +4,9 @@
 //! [`Generation`] there, signed and in canonical encoding. Only its recipients can unwrap the secrets in it.
 //! Further lines of the prefix have the last generation before each takeover.
 
-use conclave_consensus::common::wire;
-use conclave_consensus::execution::governance::seals::{Generation, is_signed_by};
 use conclave_crypto::{Digest, Signed};
+use conclave_protocol::governance::seals::{Generation, is_signed_by};
+use conclave_protocol::wire;
 use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
 

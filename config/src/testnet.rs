@@ -25,14 +25,12 @@ use crate::home::{self, NewReplica};
 use crate::parse::address::{Address, AddressError};
 use crate::parse::document::shown;
 use crate::parse::name;
-use conclave_consensus::common::limits;
-use conclave_consensus::common::membership::{
-    ClientEntry, Genesis, Limits, Member, Membership, Role,
-};
-use conclave_consensus::common::protocols::Algorithm;
-use conclave_consensus::common::types::{Epoch, ReplicaId};
-use conclave_consensus::common::version::{ClusterVersion, LeftBehind};
 use conclave_crypto::{Digest, SecretKey};
+use conclave_protocol::limits;
+use conclave_protocol::membership::{ClientEntry, Genesis, Limits, Member, Membership, Role};
+use conclave_protocol::protocols::Algorithm;
+use conclave_protocol::types::{Epoch, ReplicaId};
+use conclave_protocol::version::{ClusterVersion, LeftBehind};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 

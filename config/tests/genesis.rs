@@ -4,9 +4,9 @@
 use conclave_config::genesis::text::render;
 use conclave_config::genesis::warnings::warnings;
 use conclave_config::{ConfigError, ExitCode, genesis};
-use conclave_consensus::common::membership::{Genesis, Limits, Role};
-use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::SecretKey;
+use conclave_protocol::membership::{Genesis, Limits, Role};
+use conclave_protocol::types::ReplicaId;
 use std::path::Path;
 
 fn key(seed: u8) -> String {

@@ -6,12 +6,10 @@ use conclave_config::home::client_config::{ClientConfig, ClientHome};
 use conclave_config::home::node_config::{LogFormat, NodeConfig, NodeHome};
 use conclave_config::home::{FirstOwner, InitOptions, Owner, init};
 use conclave_config::{Addresses, ConfigError, ExitCode};
-use conclave_consensus::common::membership::{
-    ClientEntry, Genesis, Limits, Member, Membership, Role,
-};
-use conclave_consensus::common::types::{Epoch, ReplicaId};
-use conclave_consensus::common::version::ClusterVersion;
 use conclave_crypto::SecretKey;
+use conclave_protocol::membership::{ClientEntry, Genesis, Limits, Member, Membership, Role};
+use conclave_protocol::types::{Epoch, ReplicaId};
+use conclave_protocol::version::ClusterVersion;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 

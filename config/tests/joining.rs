@@ -12,18 +12,16 @@ use conclave_config::home::owner_file::OwnerFile;
 use conclave_config::home::{self, FirstOwner, InitOptions, JoinOptions, NewReplica, replica_keys};
 use conclave_config::testnet::{Testnet, TestnetOptions, testnet};
 use conclave_config::{ConfigError, ExitCode};
-use conclave_consensus::common::epoch_chain::EpochLink;
-use conclave_consensus::common::join::{Join, Seat};
-use conclave_consensus::common::membership::{Limits, Member, membership_change_digest};
-use conclave_consensus::common::message::{
-    BlockHeader, Checkpoint, CheckpointCertificate, CheckpointVote,
-};
-use conclave_consensus::common::protocols::Protocol;
-use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence};
-use conclave_consensus::common::version::{ClusterVersion, LeftBehind};
-use conclave_consensus::common::wire;
 use conclave_crypto::SecretKey;
 use conclave_crypto::signature::Signed;
+use conclave_protocol::epoch_chain::EpochLink;
+use conclave_protocol::join::{Join, Seat};
+use conclave_protocol::membership::{Limits, Member, membership_change_digest};
+use conclave_protocol::message::{BlockHeader, Checkpoint, CheckpointCertificate, CheckpointVote};
+use conclave_protocol::protocols::Protocol;
+use conclave_protocol::types::{Epoch, ReplicaId, Sequence};
+use conclave_protocol::version::{ClusterVersion, LeftBehind};
+use conclave_protocol::wire;
 use std::fs;
 use std::path::{Path, PathBuf};
 

@@ -7,10 +7,10 @@ use conclave_config::home::node_config::NodeHome;
 use conclave_config::home::{FirstOwner, InitOptions, NewReplica, Owner, init};
 use conclave_config::testnet::{Testnet, TestnetOptions, testnet};
 use conclave_config::{ConfigError, ExitCode, genesis};
-use conclave_consensus::common::membership::Role;
-use conclave_consensus::common::protocols::Protocol;
-use conclave_consensus::common::version::ClusterVersion;
 use conclave_crypto::SecretKey;
+use conclave_protocol::membership::Role;
+use conclave_protocol::protocols::Protocol;
+use conclave_protocol::version::ClusterVersion;
 use std::fs;
 use std::path::Path;
 

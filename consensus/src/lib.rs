@@ -1,29 +1,20 @@
-//! The deterministic core of Conclave: no clock, no socket, no disk, no thread.
+//! A replica without IO: it joins an engine of `conclave-engines` to a ledger of `conclave-ledger`.
 //!
-//! | folder         | what it does                                                           |
-//! |----------------|------------------------------------------------------------------------|
-//! | [`common`]     | the types, messages, members and quorums that all other folders share  |
-//! | [`agreement`]  | decides which batch comes next: PBFT, Tendermint, Raft and relatives   |
-//! | [`execution`]  | executes the decided batches, which yields the blocks and the state    |
-//! | [`state_sync`] | fetches certified state for replicas that are far behind               |
-//! | [`clients`]    | the protocol between clients and replicas, and receipts                |
-//! | [`host`]       | ties the parts of a process together                                   |
+//! Start with two types. The [`ReplicaHost`](host::ReplicaHost) drives an engine and its journal, and the
+//! [`LedgerHost`](host::LedgerHost) executes what the engine decides. The node gives the [`host`]s threads, sockets and disks, and the
+//! simulator gives them simulated ones. The [`server`]s answer the queries of clients that are not ordered.
 //!
-//! A folder imports only from those above it in this table. Reading order: [`common`], [`agreement::engine`],
-//! [`agreement::replica`], then one engine. Papers: Castro and Liskov, "Practical Byzantine Fault Tolerance" (OSDI'99),
-//! cited as OSDI'99 §x throughout.
-//!
-//! The macros `reached!` and `mistake!` are for the simulator. In other builds, `reached!` does nothing and `mistake!` is `false`. See
-//! [`conclave_crypto::simulation`].
+//! Apart from [`receipt`](conclave_protocol::receipt) and [`execution`](conclave_ledger), this crate is internal to Conclave, and changes freely between releases. Programs use
+//! `conclave-client-lib`, which has those names too.
 
 #![warn(missing_docs)]
-#![cfg_attr(target_arch = "wasm32", allow(dead_code, reason = "a browser only verifies"))]
 
-pub mod agreement;
-pub mod clients;
-pub mod common;
-pub mod execution;
 pub mod host;
-pub mod state_sync;
+pub mod server;
 
-pub use clients::receipt;
+pub use conclave_protocol::receipt;
+
+/// The paths at which the manual of release 0.8 shows the store's calls and the failures of applications.
+pub mod execution {
+    pub use conclave_protocol::{applications, kv};
+}

@@ -4,6 +4,10 @@
 mod authority;
 mod common;
 mod disputes;
+mod fence;
+mod governance;
+mod installing;
+mod ledger_epochs;
 mod lost_journals;
 mod marks;
 mod pbft_bounds;
@@ -24,6 +28,7 @@ mod pbft_statements;
 mod pbft_switch;
 mod pbft_thresholds;
 mod pbft_vouching;
+mod quorum_reader;
 mod raft;
 mod replica_order;
 mod shares;

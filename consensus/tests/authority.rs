@@ -1,8 +1,8 @@
 //! Tests of who may send a request, and of how many replicas can stop a quorum.
 
 use crate::common::fixture::{client_key, genesis, limits, request};
-use conclave_consensus::common::authorize::{is_own_request, is_registered, registered_keys};
-use conclave_consensus::common::quorum::Faults;
+use conclave_protocol::authorize::{is_own_request, is_registered, registered_keys};
+use conclave_protocol::quorum::Faults;
 
 #[test]
 fn a_registered_client_may_send_only_its_own_requests() {

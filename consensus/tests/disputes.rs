@@ -2,15 +2,15 @@
 
 use crate::common::cluster::{Byzantine, Cluster, PbftCluster};
 use crate::common::fixture::replica_key;
-use conclave_consensus::agreement::engine::Engine as _;
-use conclave_consensus::agreement::pbft::Pbft;
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::agreement::tendermint::Tendermint;
-use conclave_consensus::common::membership::Limits;
-use conclave_consensus::common::message::{Checkpoint, CheckpointVote};
-use conclave_consensus::common::types::{ReplicaId, Sequence};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
+use conclave_engines::engine::Engine as _;
+use conclave_engines::pbft::Pbft;
+use conclave_engines::pbft::message::Message;
+use conclave_engines::tendermint::Tendermint;
+use conclave_protocol::membership::Limits;
+use conclave_protocol::message::{Checkpoint, CheckpointVote};
+use conclave_protocol::types::{ReplicaId, Sequence};
 
 fn halves_dispute_each_other_under_a_light_load<E: Byzantine>() {
     let mut cluster = Cluster::<E>::with_limits(4, 1, Limits::default());

@@ -2,16 +2,16 @@
 
 use crate::common::cluster::{Cluster, Clustered, PbftCluster};
 use crate::common::fixture::replica_key;
-use conclave_consensus::agreement::byzantine::unused_nonce_record;
-use conclave_consensus::agreement::engine::{Engine as _, Record};
-use conclave_consensus::agreement::lost_journals::{EchoOrder, EchoRefusal, EchoState};
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::agreement::statements::certificate::{Statement, Vote};
-use conclave_consensus::agreement::tendermint::Tendermint;
-use conclave_consensus::agreement::tendermint::message::Message as RoundMessage;
-use conclave_consensus::common::kind;
-use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, View};
 use conclave_crypto::digest::digest;
+use conclave_engines::byzantine::unused_nonce_record;
+use conclave_engines::engine::{Engine as _, Record};
+use conclave_engines::lost_journals::{EchoOrder, EchoRefusal, EchoState};
+use conclave_engines::pbft::message::Message;
+use conclave_engines::tendermint::Tendermint;
+use conclave_engines::tendermint::message::Message as RoundMessage;
+use conclave_protocol::kind;
+use conclave_protocol::statements::certificate::{Statement, Vote};
+use conclave_protocol::types::{Epoch, ReplicaId, Sequence, View};
 
 fn order<E: Clustered>(
     cluster: &mut Cluster<E>,

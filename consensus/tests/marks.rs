@@ -1,10 +1,10 @@
 //! With every engine, a stable checkpoint soon covers each write, whatever the load.
 
 use crate::common::cluster::{Cluster, Clustered};
-use conclave_consensus::agreement::pbft::Pbft;
-use conclave_consensus::agreement::raft::Raft;
-use conclave_consensus::agreement::tendermint::Tendermint;
-use conclave_consensus::common::membership::Limits;
+use conclave_engines::pbft::Pbft;
+use conclave_engines::raft::Raft;
+use conclave_engines::tendermint::Tendermint;
+use conclave_protocol::membership::Limits;
 
 fn a_checkpoint_covers_each_write_within_three_seconds<E: Clustered>() {
     let mut cluster = Cluster::<E>::with_limits(4, 1, Limits::default());

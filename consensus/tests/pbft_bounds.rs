@@ -11,18 +11,18 @@ use crate::common;
 
 use common::cluster::PbftCluster;
 use common::fixture::replica_key;
-use conclave_consensus::agreement::byzantine::message::Report;
-use conclave_consensus::agreement::engine::Engine;
-use conclave_consensus::agreement::pbft::Pbft;
-use conclave_consensus::agreement::pbft::message::{Message, OwnVotes};
-use conclave_consensus::agreement::statements::view_change::{Sealed, ViewChange};
-use conclave_consensus::common::kind;
-use conclave_consensus::common::message::{Checkpoint, CheckpointCertificate, CheckpointVote};
-use conclave_consensus::common::quorum::Faults;
-use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, View};
-use conclave_consensus::common::wire::{CONTROL_BYTES_MAX, FRAME_BYTES_MAX};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
+use conclave_engines::byzantine::message::Report;
+use conclave_engines::engine::Engine;
+use conclave_engines::pbft::Pbft;
+use conclave_engines::pbft::message::{Message, OwnVotes};
+use conclave_protocol::kind;
+use conclave_protocol::message::{Checkpoint, CheckpointCertificate, CheckpointVote};
+use conclave_protocol::quorum::Faults;
+use conclave_protocol::statements::view_change::{Sealed, ViewChange};
+use conclave_protocol::types::{Epoch, ReplicaId, Sequence, View};
+use conclave_protocol::wire::{CONTROL_BYTES_MAX, FRAME_BYTES_MAX};
 use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -123,7 +123,7 @@ fn a_peer_that_sends_decided_blocks_slowly_does_not_delay_catching_up() {
         to != 2 || from == 3 || hears.get().is_some() && catches_up
     }));
     network.watcher = Some(Box::new(move |now, from, to, message| {
-        let to_liar = *to == conclave_consensus::agreement::engine::To::One(ReplicaId(3));
+        let to_liar = *to == conclave_engines::engine::To::One(ReplicaId(3));
         if from == 2 && to_liar && matches!(message, Message::FetchDecided { .. }) {
             told.set(told.get().or(Some(now)));
             counted.set(counted.get() + 1);

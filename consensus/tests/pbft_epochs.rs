@@ -8,18 +8,18 @@
 )]
 
 use crate::common;
-use conclave_consensus::agreement::byzantine::EngineConfig;
+use conclave_engines::byzantine::EngineConfig;
 
 use common::Ledger;
 use common::cluster::PbftCluster;
 use common::fixture::{limits, replica_key};
-use conclave_consensus::agreement::byzantine::RecoverError;
-use conclave_consensus::agreement::engine::{DecodeContext, Effect, Engine, Input};
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::agreement::pbft::{Pbft, Progress};
-use conclave_consensus::common::membership::Limits;
-use conclave_consensus::common::message::Change;
-use conclave_consensus::common::types::ReplicaId;
+use conclave_engines::byzantine::RecoverError;
+use conclave_engines::engine::{DecodeContext, Effect, Engine, Input};
+use conclave_engines::pbft::message::Message;
+use conclave_engines::pbft::{Pbft, Progress};
+use conclave_protocol::membership::Limits;
+use conclave_protocol::message::Change;
+use conclave_protocol::types::ReplicaId;
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -488,5 +488,5 @@ fn a_journal_older_than_its_ledger_is_noticed_after_a_rejoin_too() {
 }
 
 fn network_encode(message: &Message) -> Vec<u8> {
-    conclave_consensus::agreement::pbft::Pbft::encode(message)
+    conclave_engines::pbft::Pbft::encode(message)
 }

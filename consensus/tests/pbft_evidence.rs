@@ -6,11 +6,11 @@ use crate::common;
 
 use common::cluster::PbftCluster;
 use common::fixture::{replica_key, request};
-use conclave_consensus::agreement::engine::{Engine as _, To};
-use conclave_consensus::agreement::evidence::{Accusation, EvidenceFile};
-use conclave_consensus::agreement::pbft::message::{Message, PrePrepare};
-use conclave_consensus::common::kind;
-use conclave_consensus::common::message::Batch;
+use conclave_engines::engine::{Engine as _, To};
+use conclave_engines::pbft::message::{Message, PrePrepare};
+use conclave_protocol::evidence::{Accusation, EvidenceFile};
+use conclave_protocol::kind;
+use conclave_protocol::message::Batch;
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ fn with_traitor(traitor: u16, seed: u64) -> PbftCluster {
 
 /// The accusations that a replica can prove to somebody who knows the genesis only.
 fn proven(network: &PbftCluster, id: u16) -> Vec<Accusation> {
-    let file = |evidence: &conclave_consensus::agreement::evidence::Evidence| EvidenceFile {
+    let file = |evidence: &conclave_protocol::evidence::Evidence| EvidenceFile {
         cluster: network.cluster(),
         evidence: evidence.clone(),
         epochs: Vec::new(),
@@ -189,8 +189,8 @@ fn a_replica_answers_with_its_own_view_change_only_after_that_has_left() {
         }
     }));
     network.ask_all(1, 1);
-    let view = conclave_consensus::common::types::View(0);
-    let epoch = conclave_consensus::common::types::Epoch(0);
+    let view = conclave_protocol::types::View(0);
+    let epoch = conclave_protocol::types::Epoch(0);
     for _ in 0..300 {
         network.send(3, 1, &Message::FetchViewChange { name });
         network.send_all(3, &Message::Suspect { epoch, view });

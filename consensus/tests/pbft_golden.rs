@@ -9,7 +9,7 @@
 use crate::common;
 
 use common::script::check;
-use conclave_consensus::agreement::pbft::Pbft;
+use conclave_engines::pbft::Pbft;
 
 #[test]
 fn the_normal_case_runs_as_the_script_says() {

@@ -2,13 +2,13 @@
 
 use crate::common::cluster::PbftCluster;
 use crate::common::fixture::{client_key, limits, request};
-use conclave_consensus::agreement::byzantine::PastEpoch;
-use conclave_consensus::agreement::engine::{Engine, Input, Reject};
-use conclave_consensus::agreement::pbft::Pbft;
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::common::membership::Membership;
-use conclave_consensus::common::message::{Batch, Request, RequestBody, SignedRequest};
-use conclave_consensus::common::types::{Epoch, ReplicaId, RequestNumber, Sequence, SessionId};
+use conclave_engines::byzantine::PastEpoch;
+use conclave_engines::engine::{Engine, Input, Reject};
+use conclave_engines::pbft::Pbft;
+use conclave_engines::pbft::message::Message;
+use conclave_protocol::membership::Membership;
+use conclave_protocol::message::{Batch, Request, RequestBody, SignedRequest};
+use conclave_protocol::types::{Epoch, ReplicaId, RequestNumber, Sequence, SessionId};
 use std::sync::Arc;
 
 fn running() -> PbftCluster {

@@ -6,9 +6,9 @@
 use crate::common;
 
 use common::cluster::PbftCluster;
-use conclave_consensus::agreement::engine::Engine;
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::common::types::{Epoch, View};
+use conclave_engines::engine::Engine;
+use conclave_engines::pbft::message::Message;
+use conclave_protocol::types::{Epoch, View};
 
 fn view(network: &PbftCluster, id: u16) -> u64 {
     network.engine(id).status().view

@@ -10,12 +10,12 @@ use crate::common;
 
 use common::cluster::PbftCluster;
 use common::fixture::{client_key, request};
-use conclave_consensus::agreement::engine::{Engine as _, Reject};
-use conclave_consensus::agreement::pbft::Pbft;
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::common::message::{Request, RequestBody, SignedRequest};
-use conclave_consensus::common::types::{ReplicaId, RequestNumber, SessionId};
 use conclave_crypto::keys::PublicKey;
+use conclave_engines::engine::{Engine as _, Reject};
+use conclave_engines::pbft::Pbft;
+use conclave_engines::pbft::message::Message;
+use conclave_protocol::message::{Request, RequestBody, SignedRequest};
+use conclave_protocol::types::{ReplicaId, RequestNumber, SessionId};
 use std::sync::Arc;
 
 #[test]

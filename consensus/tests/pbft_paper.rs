@@ -11,13 +11,13 @@ use crate::common;
 
 use common::cluster::PbftCluster;
 use common::fixture::request;
-use conclave_consensus::agreement::engine::{Engine, Input};
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::agreement::statements::view_change::{Sealed, ViewChange};
-use conclave_consensus::common::kind;
-use conclave_consensus::common::message::{Batch, Checkpoint, CheckpointVote};
-use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, Timestamp, View};
 use conclave_crypto::signature::Signed;
+use conclave_engines::engine::{Engine, Input};
+use conclave_engines::pbft::message::Message;
+use conclave_protocol::kind;
+use conclave_protocol::message::{Batch, Checkpoint, CheckpointVote};
+use conclave_protocol::statements::view_change::{Sealed, ViewChange};
+use conclave_protocol::types::{Epoch, ReplicaId, Sequence, Timestamp, View};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -113,7 +113,7 @@ fn a_batch_with_a_request_that_its_client_did_not_sign_is_refused() {
     let counts = counted(&mut network);
     let honest = request(&network.cluster(), 1, 1);
     let other = request(&network.cluster(), 1, 2);
-    let forged = conclave_consensus::common::message::SignedRequest::from_parts(
+    let forged = conclave_protocol::message::SignedRequest::from_parts(
         honest.bytes().to_vec(),
         other.signature(),
     );

@@ -1,11 +1,11 @@
 //! Tests that a backup waits neither for a frame that never ends, nor for a peer that is gone.
 
 use crate::common::cluster::PbftCluster;
-use conclave_consensus::agreement::engine::To;
-use conclave_consensus::agreement::links::Links;
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::common::in_flight::Payload;
-use conclave_consensus::common::types::ReplicaId;
+use conclave_engines::engine::To;
+use conclave_engines::links::Links;
+use conclave_engines::pbft::message::Message;
+use conclave_protocol::in_flight::Payload;
+use conclave_protocol::types::ReplicaId;
 use std::cell::RefCell;
 use std::rc::Rc;
 

@@ -8,13 +8,13 @@ use crate::common;
 
 use common::cluster::PbftCluster;
 use common::fixture::{client_key, limits, request};
-use conclave_consensus::agreement::engine::{Engine, Input};
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::common::engine_status::Reason;
-use conclave_consensus::common::membership::Limits;
-use conclave_consensus::common::message::{Request, RequestBody, SignedRequest};
-use conclave_consensus::common::types::{RequestNumber, SessionId};
 use conclave_crypto::digest::Digest;
+use conclave_engines::engine::{Engine, Input};
+use conclave_engines::pbft::message::Message;
+use conclave_protocol::engine_status::Reason;
+use conclave_protocol::membership::Limits;
+use conclave_protocol::message::{Request, RequestBody, SignedRequest};
+use conclave_protocol::types::{RequestNumber, SessionId};
 use std::sync::Arc;
 
 const BACKUPS: [u16; 3] = [1, 2, 3];

@@ -6,12 +6,12 @@ use crate::common;
 
 use common::cluster::PbftCluster;
 use common::fixture::{TICK_MS, limits};
-use conclave_consensus::agreement::byzantine::message::Report;
-use conclave_consensus::agreement::engine::Engine;
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::agreement::statements::certificate::Vote;
-use conclave_consensus::common::membership::Limits;
-use conclave_consensus::common::types::{Epoch, Sequence, View};
+use conclave_engines::byzantine::message::Report;
+use conclave_engines::engine::Engine;
+use conclave_engines::pbft::message::Message;
+use conclave_protocol::membership::Limits;
+use conclave_protocol::statements::certificate::Vote;
+use conclave_protocol::types::{Epoch, Sequence, View};
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 

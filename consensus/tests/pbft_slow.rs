@@ -6,7 +6,7 @@
 use crate::common;
 
 use common::cluster::PbftCluster;
-use conclave_consensus::agreement::engine::Engine;
+use conclave_engines::engine::Engine;
 
 /// Proposes batches with one request of each of these clients, so long after they were forwarded.
 fn propose_late(network: &mut PbftCluster, clients: &[u64], batches: u64, late_ms: u64) {

@@ -9,14 +9,14 @@
 
 use crate::common::cluster::PbftCluster;
 use crate::common::fixture::replica_key;
-use conclave_consensus::agreement::byzantine::message::Report;
-use conclave_consensus::agreement::engine::{Effect, Engine, Input, Reject};
-use conclave_consensus::agreement::pbft::Pbft;
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::common::kind;
-use conclave_consensus::common::message::{Checkpoint, CheckpointVote};
-use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, View};
 use conclave_crypto::signature::Signed;
+use conclave_engines::byzantine::message::Report;
+use conclave_engines::engine::{Effect, Engine, Input, Reject};
+use conclave_engines::pbft::Pbft;
+use conclave_engines::pbft::message::Message;
+use conclave_protocol::kind;
+use conclave_protocol::message::{Checkpoint, CheckpointVote};
+use conclave_protocol::types::{Epoch, ReplicaId, Sequence, View};
 
 /// The replica under test.
 const ME: u16 = 2;

@@ -10,22 +10,22 @@ use crate::common;
 
 use common::cluster::PbftCluster;
 use common::fixture::replica_key;
-use conclave_consensus::agreement::byzantine::message::Decided;
-use conclave_consensus::agreement::engine::Engine;
-use conclave_consensus::agreement::pbft::message::{Message, PrePrepare};
-use conclave_consensus::agreement::statements::certificate::{
-    CommitCertificate, keys_of, verify_checkpoint, verify_commit_certificate,
-};
-use conclave_consensus::agreement::statements::prepared::verify_prepared_certificate;
-use conclave_consensus::agreement::statements::view_change::{Sealed, ViewChange};
-use conclave_consensus::common::membership::Membership;
-use conclave_consensus::common::message::{
-    Batch, BlockHeader, Change, Checkpoint, CheckpointCertificate, CheckpointVote, EpochEnd,
-};
-use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, View};
-use conclave_consensus::common::{kind, wire};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
+use conclave_engines::byzantine::message::Decided;
+use conclave_engines::engine::Engine;
+use conclave_engines::pbft::message::{Message, PrePrepare};
+use conclave_protocol::membership::Membership;
+use conclave_protocol::message::{
+    Batch, BlockHeader, Change, Checkpoint, CheckpointCertificate, CheckpointVote, EpochEnd,
+};
+use conclave_protocol::statements::certificate::{
+    CommitCertificate, keys_of, verify_checkpoint, verify_commit_certificate,
+};
+use conclave_protocol::statements::prepared::verify_prepared_certificate;
+use conclave_protocol::statements::view_change::{Sealed, ViewChange};
+use conclave_protocol::types::{Epoch, ReplicaId, Sequence, View};
+use conclave_protocol::{kind, wire};
 use std::sync::Arc;
 
 #[test]

@@ -3,13 +3,13 @@
 #![allow(clippy::unwrap_used, reason = "a test stops at surprises")]
 
 use crate::common::cluster::PbftCluster;
-use conclave_consensus::agreement::engine::{Engine, Reject};
-use conclave_consensus::agreement::pbft::Pbft;
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::common::engine_status::Reason;
-use conclave_consensus::common::message::{Batch, Change, Configure};
-use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::common::version::{ClusterVersion, Switch};
+use conclave_engines::engine::{Engine, Reject};
+use conclave_engines::pbft::Pbft;
+use conclave_engines::pbft::message::Message;
+use conclave_protocol::engine_status::Reason;
+use conclave_protocol::message::{Batch, Change, Configure};
+use conclave_protocol::types::ReplicaId;
+use conclave_protocol::version::{ClusterVersion, Switch};
 use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;

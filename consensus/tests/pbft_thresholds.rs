@@ -3,9 +3,9 @@
 use crate::common;
 
 use common::cluster::PbftCluster;
-use conclave_consensus::agreement::engine::Engine;
-use conclave_consensus::agreement::pbft::message::{Message, OwnVotes};
-use conclave_consensus::common::engine_status::Reason;
+use conclave_engines::engine::Engine;
+use conclave_engines::pbft::message::{Message, OwnVotes};
+use conclave_protocol::engine_status::Reason;
 use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;

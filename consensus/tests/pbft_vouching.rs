@@ -8,9 +8,9 @@ use crate::common;
 
 use common::cluster::PbftCluster;
 use common::fixture::request;
-use conclave_consensus::agreement::engine::{Engine, Input};
-use conclave_consensus::common::message::{Batch, SignedRequest};
-use conclave_consensus::common::types::{ReplicaId, Sequence};
+use conclave_engines::engine::{Engine, Input};
+use conclave_protocol::message::{Batch, SignedRequest};
+use conclave_protocol::types::{ReplicaId, Sequence};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;

@@ -2,16 +2,16 @@
 //! to.
 
 use crate::common::driver::Gated;
-use conclave_consensus::agreement::engine::{
+use conclave_consensus::host::{ReplicaEvent, ReplicaHost, ReplicaOutput};
+use conclave_engines::engine::{
     After, DecodeContext, Effect, Engine, Input, JournalKey, Record, Reject, To,
 };
-use conclave_consensus::agreement::replica::WriteNumber;
-use conclave_consensus::common::decision::Committed;
-use conclave_consensus::common::engine_status::EngineStatus;
-use conclave_consensus::common::membership::Membership;
-use conclave_consensus::common::message::Batch;
-use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, Timestamp};
-use conclave_consensus::host::{ReplicaEvent, ReplicaHost, ReplicaOutput};
+use conclave_engines::replica::WriteNumber;
+use conclave_protocol::decision::Committed;
+use conclave_protocol::engine_status::EngineStatus;
+use conclave_protocol::membership::Membership;
+use conclave_protocol::message::Batch;
+use conclave_protocol::types::{Epoch, ReplicaId, Sequence, Timestamp};
 use std::fmt;
 use std::sync::Arc;
 

@@ -2,12 +2,12 @@
 
 use crate::common::cluster::{Cluster, Clustered};
 use crate::common::fixture::{client_key, limits};
-use conclave_consensus::agreement::engine::Input;
-use conclave_consensus::agreement::pbft::Pbft;
-use conclave_consensus::agreement::tendermint::Tendermint;
-use conclave_consensus::common::membership::Limits;
-use conclave_consensus::common::message::{Request, RequestBody, SignedRequest};
-use conclave_consensus::common::types::{RequestNumber, SessionId};
+use conclave_engines::engine::Input;
+use conclave_engines::pbft::Pbft;
+use conclave_engines::tendermint::Tendermint;
+use conclave_protocol::membership::Limits;
+use conclave_protocol::message::{Request, RequestBody, SignedRequest};
+use conclave_protocol::types::{RequestNumber, SessionId};
 use std::sync::Arc;
 
 /// The requests in the block that follows when a client sends forty, after ten of it have shared a block with another client's.

@@ -1,9 +1,9 @@
 //! The gateway's needs of a cluster. They are traits because the client, whose program contains the gateway, depends on
 //! this crate.
 
-use conclave_consensus::clients::client::watch::{Update, WatchId, WatchOptions};
-use conclave_consensus::common::kv::call::{Call, CallError, LeaseId, Reply, Revision};
-use conclave_consensus::common::types::RequestPosition;
+use conclave_client_core::watch::{Update, WatchId, WatchOptions};
+use conclave_protocol::kv::call::{Call, CallError, LeaseId, Reply, Revision};
+use conclave_protocol::types::RequestPosition;
 use futures_util::future::BoxFuture;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};

@@ -1,12 +1,12 @@
 //! The services `Lock` and `Election`, which are one recipe: each contender puts the key `NAME/LEASE`, and the oldest
 //! key leads. etcdctl and `conclave lock` use the same keys.
 
-use conclave_consensus::clients::client::watch::{Update, WatchId, WatchOptions};
-use conclave_consensus::common::kv::Relation;
-use conclave_consensus::common::kv::call::{
+use conclave_client_core::watch::{Update, WatchId, WatchOptions};
+use conclave_protocol::kv::Relation;
+use conclave_protocol::kv::call::{
     Bounds, Compare, Delete, Entry, KeyRange, Op, OpResult, Range, Revision, SortBy, Target, Txn,
 };
-use conclave_consensus::common::types::RequestPosition;
+use conclave_protocol::types::RequestPosition;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use std::future::poll_fn;
 use std::sync::Arc;

@@ -1,9 +1,7 @@
 //! The state of one request, and the one way by which it writes.
 
-use conclave_consensus::common::kv::call::{
-    Call, LeaseCall, LeaseResponse, Op, OpResult, Reply, Response,
-};
-use conclave_consensus::common::types::RequestPosition;
+use conclave_protocol::kv::call::{Call, LeaseCall, LeaseResponse, Op, OpResult, Reply, Response};
+use conclave_protocol::types::RequestPosition;
 use std::sync::{Arc, OnceLock};
 use tonic::{Code, Status};
 

@@ -1,7 +1,7 @@
 //! A cluster for tests, which follows a script and records what it is asked.
 
-use conclave_consensus::clients::client::watch::{Update, WatchId, WatchOptions};
-use conclave_consensus::common::kv::call::{Call, CallError, LeaseId, Reply, Revision};
+use conclave_client_core::watch::{Update, WatchId, WatchOptions};
+use conclave_protocol::kv::call::{Call, CallError, LeaseId, Reply, Revision};
 use conclave_system::users::ROOT;
 use futures_util::future::FutureExt as _;
 use std::collections::VecDeque;

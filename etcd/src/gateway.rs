@@ -1,7 +1,7 @@
 //! The state that all requests share.
 
-use conclave_consensus::common::kv::call::Revision;
 use conclave_http::fitting_connections;
+use conclave_protocol::kv::call::Revision;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::watch;
 use tonic::Status;

@@ -1,6 +1,6 @@
 //! The service `Lease`.
 
-use conclave_consensus::common::kv::call::{self, Call, LeaseCall, Response};
+use conclave_protocol::kv::call::{self, Call, LeaseCall, Response};
 use futures_util::stream::{StreamExt as _, TryStreamExt as _};
 use std::sync::Arc;
 use std::time::Instant;
@@ -138,7 +138,7 @@ fn seconds_left(renewal: &RenewedLease, now: Instant) -> u64 {
 mod tests {
     use super::*;
     use crate::fixture::{Script, gateway};
-    use conclave_consensus::common::kv::call::Revision;
+    use conclave_protocol::kv::call::Revision;
     use futures_util::stream;
     use std::time::Duration;
 

@@ -1,6 +1,6 @@
 //! The gateway's warnings, and its log of writes.
 
-use conclave_consensus::common::types::RequestPosition;
+use conclave_protocol::types::RequestPosition;
 use parking_lot::Mutex;
 use serde_json::json;
 use std::collections::BTreeMap;

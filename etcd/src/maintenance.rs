@@ -3,7 +3,7 @@
 //! The gateway is the only member that it names. The replicas do not speak etcd's protocol, and a client that took them
 //! for members would dial them.
 
-use conclave_consensus::common::kv::call::Revision;
+use conclave_protocol::kv::call::Revision;
 use http::Uri;
 use http::header::HOST;
 use http::request::Parts;

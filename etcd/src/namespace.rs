@@ -1,12 +1,12 @@
 //! Puts all keys of etcd's clients under one prefix, as the `--namespace` of etcd's proxy does. Clients never see the prefix, so
 //! a program with fixed keys can run under that of its organization.
 
-use conclave_consensus::clients::client::watch::{Update, WatchId, WatchOptions};
-use conclave_consensus::common::kv::call::{
+use conclave_client_core::watch::{Update, WatchId, WatchOptions};
+use conclave_protocol::kv::call::{
     Call, Entry, KeyRange, LeaseId, Op, OpResult, Reply, Response, Revision,
 };
-use conclave_consensus::common::kv::prefix_end;
-use conclave_consensus::common::types::RequestPosition;
+use conclave_protocol::kv::prefix_end;
+use conclave_protocol::types::RequestPosition;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 

@@ -1,7 +1,7 @@
 //! Errors as etcd reports them. Its clients recognize an error by comparing the text, so these texts must not change.
 
-use conclave_consensus::common::kv::call::CallError;
-use conclave_consensus::common::outcome::Refusal;
+use conclave_protocol::kv::call::CallError;
+use conclave_protocol::outcome::Refusal;
 use tonic::{Code, Status};
 
 use crate::cluster::ClusterError;

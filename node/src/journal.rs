@@ -39,12 +39,12 @@ pub(crate) use thread::JournalHelp;
 pub use thread::{JournalMetrics, JournalThread};
 
 use crate::storage::{Cause, Kind, Layered, OpenError, RocksStorage, SharedResources};
-use conclave_consensus::agreement::engine::{JournalKey, Record};
-use conclave_consensus::agreement::replica::{JournalWrite, WriteNumber};
-use conclave_consensus::common::table::{StorageError, Table};
-use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::storage::{Durability, Storage, TableReader, WriteBatch};
 use conclave_crypto::digest::Digest;
+use conclave_engines::engine::{JournalKey, Record};
+use conclave_engines::replica::{JournalWrite, WriteNumber};
+use conclave_ledger::storage::{Durability, Storage, TableReader, WriteBatch};
+use conclave_protocol::table::{StorageError, Table};
+use conclave_protocol::types::Sequence;
 use encoding::{
     KEY_CLOSED, KEY_END, KEY_LOG, KEY_LOG_BYTES, KEY_NAMED, KEY_NUMBER, KEY_TRUNCATED, batch,
     decode_key, decode_payload, encode_key, payload_bytes,

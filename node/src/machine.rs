@@ -4,13 +4,13 @@
 //! of the node is opened here, and therefore has them.
 
 use conclave_application::{Applications, host};
-use conclave_consensus::common::applications::{Build, Version};
-use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::execution::executor::{Executor, OpenError, Replay};
-use conclave_consensus::execution::kv::KeyValueStore;
-use conclave_consensus::execution::storage::Storage;
 use conclave_crypto::SecretKey;
+use conclave_ledger::executor::{Executor, OpenError, Replay};
+use conclave_ledger::kv::KeyValueStore;
+use conclave_ledger::storage::Storage;
+use conclave_protocol::applications::{Build, Version};
+use conclave_protocol::membership::Genesis;
+use conclave_protocol::types::ReplicaId;
 use std::panic;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};

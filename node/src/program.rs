@@ -19,12 +19,12 @@ use conclave_config::home::ownership::KeepOwner;
 use conclave_config::program::command_line::{
     CompletionsArgs, ManualArgs, without_empty_variables,
 };
-use conclave_consensus::agreement::byzantine::{EngineConfig, RecoverError};
-use conclave_consensus::agreement::pbft::Pbft;
-use conclave_consensus::agreement::raft::RaftConfig;
-use conclave_consensus::agreement::raft::family::Family;
-use conclave_consensus::agreement::tendermint::Tendermint;
-use conclave_consensus::common::protocols::Protocol;
+use conclave_engines::byzantine::{EngineConfig, RecoverError};
+use conclave_engines::pbft::Pbft;
+use conclave_engines::raft::RaftConfig;
+use conclave_engines::raft::family::Family;
+use conclave_engines::tendermint::Tendermint;
+use conclave_protocol::protocols::Protocol;
 use std::io::{ErrorKind, IsTerminal, Read, Write as _};
 use std::path::PathBuf;
 use std::task::Poll;

@@ -4,12 +4,12 @@
 use clap::Parser as _;
 use conclave_config::ExitCode;
 use conclave_config::home::node_config::NodeHome;
-use conclave_consensus::common::protocols::Protocol;
 use conclave_consensus::host::journals;
 use conclave_crypto::SecretKey;
 use conclave_node::commands::{CommandError, init, keygen, testnet};
 use conclave_node::journal::{Journal, JournalError};
 use conclave_node::storage::{Kind, OpenError, SharedResources};
+use conclave_protocol::protocols::Protocol;
 use std::fs;
 use std::path::Path;
 

@@ -8,27 +8,25 @@ use clap::Parser as _;
 use conclave_config::ExitCode;
 use conclave_config::home::client_config::ClientHome;
 use conclave_config::home::node_config::NodeHome;
-use conclave_consensus::agreement::pbft::Pbft;
-use conclave_consensus::agreement::statements::certificate::{CommitCertificate, Statement};
-use conclave_consensus::common::decision::Committed;
-use conclave_consensus::common::kv::Transaction;
-use conclave_consensus::common::message::{Batch, Request, RequestBody, SignedRequest};
-use conclave_consensus::common::protocols::Protocol;
-use conclave_consensus::common::table::Table;
-use conclave_consensus::common::types::{
-    Epoch, RequestNumber, Sequence, SessionId, Term, Timestamp, View,
-};
-use conclave_consensus::common::{kind, wire};
-use conclave_consensus::execution::executor::Executor;
-use conclave_consensus::execution::kv::KeyValueStore;
-use conclave_consensus::execution::storage::{Durability, Storage as _, TableReader, WriteBatch};
 use conclave_crypto::SecretKey;
+use conclave_engines::pbft::Pbft;
+use conclave_ledger::executor::Executor;
+use conclave_ledger::kv::KeyValueStore;
+use conclave_ledger::storage::{Durability, Storage as _, TableReader, WriteBatch};
 use conclave_node::commands::{CommandError, ledger, recover, testnet};
 use conclave_node::journal::{Journal, JournalError, LOG_FILE};
 use conclave_node::server::{
     self, EngineStart, LostJournal, NodeError, Recovered, Recovery, Shutdown, Unrecoverable,
 };
 use conclave_node::storage::{Kind, OpenError, RocksStorage, SharedResources};
+use conclave_protocol::decision::Committed;
+use conclave_protocol::kv::Transaction;
+use conclave_protocol::message::{Batch, Request, RequestBody, SignedRequest};
+use conclave_protocol::protocols::Protocol;
+use conclave_protocol::statements::certificate::{CommitCertificate, Statement};
+use conclave_protocol::table::Table;
+use conclave_protocol::types::{Epoch, RequestNumber, Sequence, SessionId, Term, Timestamp, View};
+use conclave_protocol::{kind, wire};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -350,7 +348,7 @@ fn a_block_rewritten_through_the_database_is_found_by_the_hash_chain() {
         let storage = cluster.open(0);
         let key = 7u64.to_be_bytes();
         let bytes = storage.get(Table::Blocks, &key).unwrap().unwrap();
-        let mut header: conclave_consensus::common::message::BlockHeader =
+        let mut header: conclave_protocol::message::BlockHeader =
             wire::decode(&bytes, wire::FRAME_BYTES_MAX).unwrap();
         header.timestamp = Timestamp(header.timestamp.0 + 1);
         let mut batch = WriteBatch::default();

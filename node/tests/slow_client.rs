@@ -4,18 +4,18 @@
 
 use crate::ledger_commands::Cluster;
 use conclave_config::home::node_config::NodeHome;
-use conclave_consensus::agreement::byzantine::EngineConfig;
-use conclave_consensus::agreement::pbft::Pbft;
-use conclave_consensus::clients::frames::read_wire::{self, Answer, Consistency, Question};
-use conclave_consensus::clients::frames::seal_wire;
-use conclave_consensus::common::kv::{Operation, Transaction};
-use conclave_consensus::common::outcome::Found;
-use conclave_consensus::common::wire::FRAME_BYTES_MAX;
 use conclave_crypto::framing::{FRAME_HEADER, Hello, PROTOCOL_VERSION, Role, frame_header};
 use conclave_crypto::tls;
 use conclave_crypto::transport_limits::TransportLimits;
 use conclave_crypto::versions::WireProtocol;
+use conclave_engines::byzantine::EngineConfig;
+use conclave_engines::pbft::Pbft;
 use conclave_node::server::{self, EngineStart, LostJournal, Shutdown};
+use conclave_protocol::frames::read_wire::{self, Answer, Consistency, Question};
+use conclave_protocol::frames::seal_wire;
+use conclave_protocol::kv::{Operation, Transaction};
+use conclave_protocol::outcome::Found;
+use conclave_protocol::wire::FRAME_BYTES_MAX;
 use quinn::{Connection, Endpoint, RecvStream, SendStream};
 use std::collections::BTreeSet;
 use std::net::{SocketAddr, UdpSocket};

@@ -6,13 +6,13 @@
 use crate::ledger_commands::{Cluster, VERIFY, json, start};
 use crate::support::{cluster, copy_directory, files};
 use conclave_config::ExitCode;
-use conclave_consensus::agreement::engine::{JournalKey, Record};
-use conclave_consensus::agreement::replica::{JournalWrite, WriteNumber};
-use conclave_consensus::common::table::Table;
-use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::storage::{Durability, Storage as _, WriteBatch};
+use conclave_engines::engine::{JournalKey, Record};
+use conclave_engines::replica::{JournalWrite, WriteNumber};
+use conclave_ledger::storage::{Durability, Storage as _, WriteBatch};
 use conclave_node::journal::{Journal, JournalError, LOG_FILE, Layout};
 use conclave_node::storage::{Kind, RocksStorage, SharedResources};
+use conclave_protocol::table::Table;
+use conclave_protocol::types::Sequence;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -4,15 +4,15 @@
 
 use crate::support;
 
-use conclave_consensus::agreement::engine::{JournalKey, Record};
-use conclave_consensus::agreement::replica::{JournalWrite, WriteNumber};
-use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::memory_storage::MemoryStorage;
-use conclave_consensus::execution::storage::Storage;
+use conclave_engines::engine::{JournalKey, Record};
+use conclave_engines::replica::{JournalWrite, WriteNumber};
+use conclave_ledger::memory_storage::MemoryStorage;
+use conclave_ledger::storage::Storage;
 use conclave_node::journal::{
     Journal, JournalError, JournalMetrics, JournalThread, LOG_FILE, Layout, truncated,
 };
 use conclave_node::storage::SharedResources;
+use conclave_protocol::types::Sequence;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};

@@ -4,11 +4,11 @@
 
 use crate::support;
 
-use conclave_consensus::common::table::Table;
-use conclave_consensus::execution::memory_storage::MemoryStorage;
-use conclave_consensus::execution::storage::{Durability, Storage, TableReader, WriteBatch};
 use conclave_crypto::digest::digest;
+use conclave_ledger::memory_storage::MemoryStorage;
+use conclave_ledger::storage::{Durability, Storage, TableReader, WriteBatch};
 use conclave_node::storage::{FORMAT, Kind, OpenError, RocksStorage, SharedResources, holder};
+use conclave_protocol::table::Table;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use std::ops::ControlFlow;

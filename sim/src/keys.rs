@@ -1,13 +1,11 @@
 //! Keys and genesis of simulated clusters.
 
-use conclave_consensus::common::epoch_chain::MemberKeys;
-use conclave_consensus::common::membership::{
-    ClientEntry, Genesis, Limits, Member, Membership, Role,
-};
-use conclave_consensus::common::types::{Epoch, ReplicaId};
 use conclave_crypto::PublicKey;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
+use conclave_protocol::epoch_chain::MemberKeys;
+use conclave_protocol::membership::{ClientEntry, Genesis, Limits, Member, Membership, Role};
+use conclave_protocol::types::{Epoch, ReplicaId};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;

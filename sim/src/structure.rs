@@ -1,7 +1,7 @@
 //! Finds the fields of any message in its encoding, with their types. Attackers and checks that work on these need no
 //! code for a new message.
 
-use conclave_consensus::common::wire;
+use conclave_protocol::wire;
 use serde::de::DeserializeOwned;
 use serde::ser::{self, Serialize};
 use std::fmt;
@@ -276,8 +276,8 @@ compound!(SerializeStructVariant, serialize_field(name) => named);
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_consensus::common::types::Sequence;
     use conclave_crypto::Digest;
+    use conclave_protocol::types::Sequence;
     use std::sync::Arc;
 
     #[test]

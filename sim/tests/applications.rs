@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test stops at surprises")]
 
 use conclave_application::{Application, Caller, Refused, State};
-use conclave_consensus::common::protocols::Protocol;
+use conclave_protocol::protocols::Protocol;
 use conclave_sim::application::{INVARIANT, Workload};
 use conclave_sim::hunt::{Hunt, Until, hunt};
 

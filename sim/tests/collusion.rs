@@ -1,6 +1,6 @@
 //! Independent replicas and their clients: against two and three colluders of four, and among at most f liars.
 
-use conclave_consensus::common::protocols::Protocol;
+use conclave_protocol::protocols::Protocol;
 use conclave_sim::hunt::{Hunt, Until, hunt};
 use conclave_sim::plan::Options;
 use conclave_sim::run;

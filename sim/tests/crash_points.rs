@@ -1,8 +1,8 @@
 //! Every protocol survives a power failure at the boundaries between its effects.
 #![allow(clippy::unwrap_used, reason = "a test stops at surprises")]
 
-use conclave_consensus::common::protocols::Protocol::{self, Pbft, Raft, Tendermint};
-use conclave_consensus::common::protocols::Relative;
+use conclave_protocol::protocols::Protocol::{self, Pbft, Raft, Tendermint};
+use conclave_protocol::protocols::Relative;
 use conclave_sim::hunt::crash_points::CrashScene::{
     self, CatchUp, Checkpoint, Normal, Rejoin, StateTransfer, ViewChange,
 };

@@ -1,7 +1,7 @@
 //! Many sessions of one key come back together after a long partition.
 
-use conclave_consensus::common::membership::Limits;
-use conclave_consensus::common::protocols::Protocol;
+use conclave_protocol::membership::Limits;
+use conclave_protocol::protocols::Protocol;
 use conclave_sim::client::{Habit, Load};
 use conclave_sim::plan::{Attackers, Options, Plan, Switch, slow_links};
 use conclave_sim::run;

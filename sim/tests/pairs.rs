@@ -1,7 +1,7 @@
 //! A default hunt mixes all that can be mixed.
 
 use clap::ValueEnum;
-use conclave_consensus::common::protocols::Protocol;
+use conclave_protocol::protocols::Protocol;
 use conclave_sim::plan::short::Length;
 use conclave_sim::plan::{Fault, Feature, Options, Plan, RunKind};
 use std::collections::BTreeSet;

@@ -2,7 +2,7 @@
 //!
 //! A bug that a short search finds again is a planted mistake instead, in `sim/src/mistakes/regressions.rs`.
 
-use conclave_consensus::common::protocols::{Protocol, Relative};
+use conclave_protocol::protocols::{Protocol, Relative};
 use conclave_sim::plan::short::Length;
 use conclave_sim::plan::{Attackers, Options, StoryChoice, Switch};
 use conclave_sim::run;

@@ -1,6 +1,6 @@
 //! Drawn requests have every form, and meet every refusal.
 
-use conclave_consensus::common::protocols::Protocol;
+use conclave_protocol::protocols::Protocol;
 use conclave_sim::coverage::kinds;
 use conclave_sim::plan::Options;
 use conclave_sim::run;

@@ -1,8 +1,8 @@
 //! The simulator's suite: every property over many seeds, a sample of which is run twice.
 #![allow(clippy::unwrap_used, reason = "a test stops at surprises")]
 
-use conclave_consensus::common::membership::Limits;
-use conclave_consensus::common::protocols::{Algorithm, Protocol};
+use conclave_protocol::membership::Limits;
+use conclave_protocol::protocols::{Algorithm, Protocol};
 use conclave_sim::client::Habit;
 use conclave_sim::coverage::{Coverage, kinds};
 use conclave_sim::hunt::{Hunt, Until, hunt};

@@ -1,7 +1,7 @@
 //! Twins: all scenarios of few rounds, samples of larger ones, and a control in which the replicas have to diverge.
 #![allow(clippy::unwrap_used, reason = "a test stops at surprises")]
 
-use conclave_consensus::common::protocols::Protocol;
+use conclave_protocol::protocols::Protocol;
 use conclave_sim::twins::choice::{Scenario, Space};
 use conclave_sim::twins::hunt::{FINDINGS_MAX, Found, Which, hunt};
 use conclave_sim::twins::play;

@@ -5,8 +5,8 @@ use crate::command::{self, Outcome};
 use crate::node::Node;
 use crate::{binaries, wait};
 use conclave_config::home::members_file::MembersFile;
-use conclave_consensus::common::membership::Member;
 use conclave_crypto::SecretKey;
+use conclave_protocol::membership::Member;
 use std::path::Path;
 
 impl Cluster {

@@ -3,13 +3,13 @@
 
 use crate::Cluster;
 use crate::quic::{RawConnection, To, frame};
-use conclave_consensus::clients::frames::client_wire::{ClientFrame, NodeFrame, StatusDetails};
-use conclave_consensus::clients::frames::seal_wire;
-use conclave_consensus::common::message::{Request, RequestBody, SignedRequest};
-use conclave_consensus::common::wire;
 use conclave_crypto::Digest;
 use conclave_crypto::framing::FRAME_HEADER;
 use conclave_crypto::keys::SecretKey;
+use conclave_protocol::frames::client_wire::{ClientFrame, NodeFrame, StatusDetails};
+use conclave_protocol::frames::seal_wire;
+use conclave_protocol::message::{Request, RequestBody, SignedRequest};
+use conclave_protocol::wire;
 use quinn::{RecvStream, SendStream};
 use std::time::Duration;
 

@@ -2,12 +2,12 @@
 
 use conclave_client::{Client, ClientError};
 use conclave_config::home::client_config::ClientHome;
-use conclave_consensus::clients::frames::client_wire::{ClientFrame, NodeFrame};
-use conclave_consensus::common::kv::Transaction;
-use conclave_consensus::common::message::RequestBody;
-use conclave_consensus::common::types::{RequestNumber, SessionId};
-use conclave_consensus::common::wire;
 use conclave_crypto::digest::Digest;
+use conclave_protocol::frames::client_wire::{ClientFrame, NodeFrame};
+use conclave_protocol::kv::Transaction;
+use conclave_protocol::message::RequestBody;
+use conclave_protocol::types::{RequestNumber, SessionId};
+use conclave_protocol::wire;
 use conclave_tests::quic::block_on;
 use conclave_tests::raw_client::RawClient;
 use conclave_tests::{Cluster, wait};

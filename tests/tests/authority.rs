@@ -3,9 +3,9 @@
 use conclave_client::Client;
 use conclave_config::genesis::join_file;
 use conclave_config::home::client_config::ClientHome;
-use conclave_consensus::common::membership::Role;
-use conclave_consensus::common::version::ClusterVersion;
-use conclave_consensus::execution::governance::Operation;
+use conclave_protocol::governance::Operation;
+use conclave_protocol::membership::Role;
+use conclave_protocol::version::ClusterVersion;
 use conclave_tests::{Setup, Workload, audit, wait};
 use serde_json::json;
 

@@ -2,7 +2,7 @@
 
 use conclave_client::Client;
 use conclave_config::home::client_config::ClientHome;
-use conclave_consensus::common::kv::call::{Call, Delete, KeyRange, Put};
+use conclave_protocol::kv::call::{Call, Delete, KeyRange, Put};
 use conclave_tests::{Cluster, audit, binaries, command};
 use serde_json::{Value, json};
 use std::fs;

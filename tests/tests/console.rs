@@ -4,7 +4,7 @@ mod applications;
 mod calls;
 mod ledger;
 
-use conclave_consensus::common::protocols::Algorithm;
+use conclave_protocol::protocols::Algorithm;
 use conclave_tests::browser::Browser;
 use conclave_tests::cluster::{Cluster, Setup};
 use conclave_tests::page::Page;

@@ -1,6 +1,6 @@
 //! `conclave doctor` on clusters that have one fault after the other.
 
-use conclave_consensus::common::protocols::Protocol;
+use conclave_protocol::protocols::Protocol;
 use conclave_tests::cluster::Cluster;
 use conclave_tests::machine::{Machine, NO_SMALL_DISKS, has_small_disks};
 use conclave_tests::node::Node;

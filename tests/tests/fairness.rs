@@ -1,7 +1,7 @@
 //! A client that asks for much work waits for it, and no other client does.
 
-use conclave_consensus::clients::frames::client_wire::{ClientFrame, NodeFrame};
-use conclave_consensus::common::message::RequestBody;
+use conclave_protocol::frames::client_wire::{ClientFrame, NodeFrame};
+use conclave_protocol::message::RequestBody;
 use conclave_tests::quic::block_on;
 use conclave_tests::raw_client::RawClient;
 use conclave_tests::traitor::Attack;

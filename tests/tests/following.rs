@@ -4,7 +4,7 @@
 use conclave_client::{Client, ClientError};
 use conclave_config::home::client_config::ClientHome;
 use conclave_config::home::members_file::MembersFile;
-use conclave_consensus::clients::frames::read_wire::Consistency;
+use conclave_protocol::frames::read_wire::Consistency;
 use conclave_tests::{Cluster, Setup, binaries, command, wait};
 use std::path::Path;
 use std::time::Duration;

@@ -4,8 +4,8 @@
 
 use conclave_client::Client;
 use conclave_config::home::client_config::ClientHome;
-use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::execution::governance::{Motion, Operation, Reply};
+use conclave_protocol::governance::{Motion, Operation, Reply};
+use conclave_protocol::types::ReplicaId;
 use conclave_tests::command::{self, Outcome};
 use conclave_tests::proxy::{behind, free_client_address};
 use conclave_tests::{Cluster, Setup, binaries};

@@ -4,7 +4,7 @@
 use conclave_client::internal::Turn;
 use conclave_client::{Client, LeaseLost};
 use conclave_config::home::client_config::ClientHome;
-use conclave_consensus::common::kv::call::LeaseId;
+use conclave_protocol::kv::call::LeaseId;
 use conclave_tests::{Cluster, Outcome, Setup, wait};
 use std::time::{Duration, Instant};
 

@@ -3,7 +3,7 @@
 
 use conclave_client::{Client, script};
 use conclave_config::home::client_config::ClientHome;
-use conclave_consensus::common::version::ClusterVersion;
+use conclave_protocol::version::ClusterVersion;
 use conclave_tests::{Cluster, wait};
 
 /// Reads between two puts of one block that the test has to meet.

@@ -2,10 +2,10 @@
 
 use conclave_client::Client;
 use conclave_config::home::client_config::ClientHome;
-use conclave_consensus::common::version::ClusterVersion;
-use conclave_tests::command::Outcome;
+use conclave_protocol::version::ClusterVersion;
+use conclave_tests::command::{self, Outcome};
 use conclave_tests::node::Node;
-use conclave_tests::{Cluster, Setup, Workload, binaries, command, wait};
+use conclave_tests::{Cluster, Setup, Workload, binaries, wait};
 use serde_json::{Value, json};
 use std::fs;
 

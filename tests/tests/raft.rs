@@ -1,8 +1,8 @@
 //! Clusters that run Raft: the same commands as with PBFT, and the differences.
 
 use crate::hand_overs::HANDED_OVER;
-use conclave_consensus::common::protocols::Protocol;
 use conclave_node::storage::Kind;
+use conclave_protocol::protocols::Protocol;
 use conclave_tests::node::Node;
 use conclave_tests::{Cluster, Setup, Workload, audit, wait};
 use serde_json::Value;

@@ -2,12 +2,12 @@
 
 use conclave_client::Client;
 use conclave_config::home::client_config::ClientHome;
-use conclave_consensus::clients::frames::client_wire::ClientFrame;
-use conclave_consensus::common::kv::{Operation, Transaction};
-use conclave_consensus::common::message::{Request, RequestBody, SignedRequest};
-use conclave_consensus::common::types::{RequestNumber, SessionId};
-use conclave_consensus::common::{kind, wire};
 use conclave_crypto::signature::signing_bytes;
+use conclave_protocol::frames::client_wire::ClientFrame;
+use conclave_protocol::kv::{Operation, Transaction};
+use conclave_protocol::message::{Request, RequestBody, SignedRequest};
+use conclave_protocol::types::{RequestNumber, SessionId};
+use conclave_protocol::{kind, wire};
 use conclave_tests::quic::{RawConnection, To, block_on, frame};
 use conclave_tests::workload::{Acknowledged, Written};
 use conclave_tests::{Cluster, audit};

@@ -3,9 +3,9 @@
 use conclave_client::{CallFailure, Client};
 use conclave_config::ExitCode;
 use conclave_config::home::client_config::ClientHome;
-use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::common::kv::Relation;
-use conclave_consensus::common::kv::call::{
+use conclave_protocol::frames::read_wire::Consistency;
+use conclave_protocol::kv::Relation;
+use conclave_protocol::kv::call::{
     Bounds, Call, CallError, Compare, KeyRange, Op, Put, Range, Revision, SortBy, Target, Txn,
 };
 use conclave_tests::{Cluster, Setup, binaries};

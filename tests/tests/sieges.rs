@@ -3,7 +3,7 @@
 //! Other tests run at the same time, so these do not limit how much throughput an attack may cost. They check that
 //! writes go on, that none is lost, and that histories are linearizable.
 
-use conclave_consensus::common::protocols::Algorithm;
+use conclave_protocol::protocols::Algorithm;
 use conclave_tests::siege::{self, Flood, Order, Report, Station};
 use conclave_tests::traitor::Attack;
 use conclave_tests::{binaries, command, history, linearizable, skipped};

@@ -1,9 +1,9 @@
 //! A healthy cluster keeps its primary, whatever its clients do.
 
-use conclave_consensus::clients::frames::client_wire::{ClientFrame, NodeFrame};
-use conclave_consensus::common::kv::Transaction;
-use conclave_consensus::common::message::{RequestBody, SignedRequest};
-use conclave_consensus::common::types::{RequestNumber, SessionId};
+use conclave_protocol::frames::client_wire::{ClientFrame, NodeFrame};
+use conclave_protocol::kv::Transaction;
+use conclave_protocol::message::{RequestBody, SignedRequest};
+use conclave_protocol::types::{RequestNumber, SessionId};
 use conclave_tests::quic::block_on;
 use conclave_tests::raw_client::RawClient;
 use conclave_tests::{Cluster, Setup, wait};

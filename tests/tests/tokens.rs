@@ -1,6 +1,6 @@
 //! Fencing tokens through the switch to cluster version 3 and a change of members.
 
-use conclave_consensus::common::version::ClusterVersion;
+use conclave_protocol::version::ClusterVersion;
 use conclave_tests::command::{self, Outcome};
 use conclave_tests::{Cluster, Running, Setup, binaries, wait};
 use rustix::process::Signal;

@@ -1,9 +1,9 @@
 //! The test vectors of receipts, disclosures, tokens and signatures, which the `make` scripts in `tests/vectors` have written.
 //! The Python package in `verifier/` is tested with the same files.
 
-use conclave_consensus::clients::receipt::{AnyReceipt, Receipt};
 use conclave_crypto::strict::{Claim, verify_each};
 use conclave_crypto::{PublicKey, Signature, VerifyingKey};
+use conclave_protocol::receipt::{AnyReceipt, Receipt};
 use conclave_tests::{binaries, command};
 use serde_json::Value;
 use std::collections::BTreeMap;

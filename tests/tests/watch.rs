@@ -3,7 +3,7 @@
 use conclave_client::{Client, WatchError, WatchOptions, Watcher};
 use conclave_config::ExitCode;
 use conclave_config::home::client_config::ClientHome;
-use conclave_consensus::common::kv::call::{Call, Put, Revision, Txn};
+use conclave_protocol::kv::call::{Call, Put, Revision, Txn};
 use conclave_tests::node::Node;
 use conclave_tests::traitor::Attack;
 use conclave_tests::{Cluster, Running, Setup, binaries, wait};

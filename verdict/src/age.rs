@@ -1,7 +1,7 @@
 //! Whether a proof is recent.
 
 use conclave_config::date;
-use conclave_consensus::common::types::Timestamp;
+use conclave_protocol::types::Timestamp;
 use std::time::Duration;
 
 /// Says why a block of this time is not recent. The ledger's time may be ahead of true clocks by `window`.

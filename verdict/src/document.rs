@@ -1,11 +1,11 @@
 //! Finds the auditor's document in what a file proves.
 
-use conclave_consensus::clients::json_fields::{self, Lists};
-use conclave_consensus::clients::receipt::{Facts, Receipt, ValueFacts};
-use conclave_consensus::common::applications::{Answer, Request};
-use conclave_consensus::common::key_changes::{KeyChange, changes};
-use conclave_consensus::common::kv::{self, HasEntries as _, call};
-use conclave_consensus::common::outcome::Outcome;
+use conclave_protocol::applications::{Answer, Request};
+use conclave_protocol::json_fields::{self, Lists};
+use conclave_protocol::key_changes::{KeyChange, changes};
+use conclave_protocol::kv::{self, HasEntries as _, call};
+use conclave_protocol::outcome::Outcome;
+use conclave_protocol::receipt::{Facts, Receipt, ValueFacts};
 use data_encoding::{BASE64, HEXLOWER};
 use serde_json::value::RawValue;
 use sha2::{Digest as _, Sha256};

@@ -1,6 +1,6 @@
 //! The sentence that a reader sees first. It has no word that a caller chose.
 
-use conclave_consensus::clients::account::Effect;
+use conclave_protocol::account::Effect;
 use std::fmt;
 
 /// What a genuine file proves.
@@ -58,7 +58,7 @@ impl From<&Effect> for Verdict {
             Effect::Otherwise => Self::Otherwise,
             Effect::Refused(_) => Self::Refused,
             Effect::Repeated(_) => Self::Repeated,
-            Effect::Recorded | _ => Self::Recorded,
+            Effect::Recorded => Self::Recorded,
         }
     }
 }

@@ -2,14 +2,14 @@
 
 use conclave_config::text::decode;
 use conclave_config::{Attribution, date};
-use conclave_consensus::clients::account::Account;
-use conclave_consensus::clients::receipt::{
+use conclave_crypto::Digest;
+use conclave_protocol::account::Account;
+use conclave_protocol::membership::{Genesis, Member};
+use conclave_protocol::receipt::{
     AnyReceipt, Demand, DemandError, EndorsedReceipt, Facts, RECEIPT_BYTES_MAX, ReceiptError,
     RequestFacts, SignerCount, ValueFacts,
 };
-use conclave_consensus::common::membership::{Genesis, Member};
-use conclave_consensus::common::types::{Epoch, Sequence, Timestamp};
-use conclave_crypto::Digest;
+use conclave_protocol::types::{Epoch, Sequence, Timestamp};
 
 use crate::verdict::Verdict;
 

@@ -5,16 +5,16 @@ use crate::layout::{self, folder_end};
 use crate::segment::{
     BLOCKS_BYTES, Content, Proof, ROWS_MAX, SIGNERS_MAX, anchor_names, signers, top_above,
 };
-use conclave_consensus::clients::receipt::HEADERS_MAX;
-use conclave_consensus::common::epoch_chain::EpochChain;
-use conclave_consensus::common::message::BlockHeader;
-use conclave_consensus::common::state_proof::{RowName, RowProof};
-use conclave_consensus::common::transfer_target::TransferTarget;
-use conclave_consensus::common::types::{ClientId, Sequence};
-use conclave_consensus::common::{applications, wire};
-use conclave_consensus::execution::ledger::{LedgerHandle, StateAt, StoredBlock};
-use conclave_consensus::execution::storage::Storage;
 use conclave_crypto::Digest;
+use conclave_ledger::ledger::{LedgerHandle, StateAt, StoredBlock};
+use conclave_ledger::storage::Storage;
+use conclave_protocol::epoch_chain::EpochChain;
+use conclave_protocol::message::BlockHeader;
+use conclave_protocol::receipt::HEADERS_MAX;
+use conclave_protocol::state_proof::{RowName, RowProof};
+use conclave_protocol::transfer_target::TransferTarget;
+use conclave_protocol::types::{ClientId, Sequence};
+use conclave_protocol::{applications, wire};
 use std::collections::BTreeSet;
 
 pub(super) struct Draft {

@@ -1,9 +1,9 @@
 //! Archives the last writes before a replica stops cleanly.
 
 use super::Replica;
-use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::ledger::StoredBlock;
-use conclave_consensus::execution::storage::Storage;
+use conclave_ledger::ledger::StoredBlock;
+use conclave_ledger::storage::Storage;
+use conclave_protocol::types::Sequence;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::{Duration, Instant};

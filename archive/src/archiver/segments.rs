@@ -9,12 +9,12 @@ use crate::error::{ArchiveError, Cause};
 use crate::layout::{self, with_checksum};
 use crate::reading::Listed;
 use crate::segment::ProvenSegment;
-use conclave_consensus::common::message::BlockHeader;
-use conclave_consensus::common::transfer_target::TransferTarget;
-use conclave_consensus::common::types::{Epoch, Sequence};
-use conclave_consensus::common::wire;
-use conclave_consensus::execution::ledger::StateAt;
-use conclave_consensus::execution::storage::Storage;
+use conclave_ledger::ledger::StateAt;
+use conclave_ledger::storage::Storage;
+use conclave_protocol::message::BlockHeader;
+use conclave_protocol::transfer_target::TransferTarget;
+use conclave_protocol::types::{Epoch, Sequence};
+use conclave_protocol::wire;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 

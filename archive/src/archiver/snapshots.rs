@@ -4,10 +4,10 @@ use super::{LOOK, Schedule, Writer};
 use crate::error::{ArchiveError, Cause};
 use crate::layout;
 use crate::reading::{Archive, Listed};
-use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::snapshot_file::{self, Chunks, SnapshotError, SnapshotWriter};
-use conclave_consensus::execution::storage::Storage;
 use conclave_crypto::Digest;
+use conclave_ledger::snapshot_file::{self, Chunks, SnapshotError, SnapshotWriter};
+use conclave_ledger::storage::Storage;
+use conclave_protocol::types::Sequence;
 use std::time::Instant;
 
 /// While blocks cannot be archived, a snapshot is this often due, by the ledger's time.

@@ -5,8 +5,8 @@ mod lives;
 
 use crate::layout::{self, FOLDER_HEIGHTS, MARKER, with_checksum};
 use crate::{Bookmark, Cause, Found, Segment};
-use conclave_consensus::clients::receipt::AnyReceipt;
-use conclave_consensus::common::types::{Epoch, RequestPosition, Sequence};
+use conclave_protocol::receipt::AnyReceipt;
+use conclave_protocol::types::{Epoch, RequestPosition, Sequence};
 use fixture::{Folder, Replica};
 use std::fs;
 

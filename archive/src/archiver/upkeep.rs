@@ -5,8 +5,8 @@ use super::draft::Draft;
 use crate::error::{ArchiveError, Cause};
 use crate::layout::{self, folder_start};
 use crate::reading::Archive;
-use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::storage::Storage;
+use conclave_ledger::storage::Storage;
+use conclave_protocol::types::Sequence;
 
 /// The segments that one step looks for, and that one step reads back.
 const SURVEYED_MAX: usize = 4;

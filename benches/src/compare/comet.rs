@@ -6,7 +6,7 @@
 use conclave_client::cli::for_demo::{Loops, Network, log_to};
 use conclave_client::cli::output::Failure;
 use conclave_config::ExitCode;
-use conclave_consensus::common::kv::Operation;
+use conclave_protocol::kv::Operation;
 use data_encoding::BASE64;
 use futures_util::future::try_join_all;
 use serde_json::{Value, json};

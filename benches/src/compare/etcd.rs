@@ -5,12 +5,12 @@
 use conclave_client::cli::for_demo::{Loops, Network, log_to};
 use conclave_client::cli::output::Failure;
 use conclave_config::ExitCode;
-use conclave_consensus::common::kv::{Operation, Transaction};
 use conclave_etcd::messages::Empty;
 use conclave_etcd::messages::cluster::StatusResponse;
 use conclave_etcd::messages::kv::{
     PutRequest, RangeRequest, RangeResponse, Request, RequestOp, TxnRequest,
 };
+use conclave_protocol::kv::{Operation, Transaction};
 use futures_util::future::try_join_all;
 use std::net::SocketAddr;
 use std::path::Path;

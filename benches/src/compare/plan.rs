@@ -2,7 +2,7 @@
 
 use clap::{Args, ValueEnum, value_parser};
 use conclave_client::cli::for_demo::{CURVE_CLIENTS, Keys, KeysOrder, Loops};
-use conclave_consensus::common::protocols::Algorithm;
+use conclave_protocol::protocols::Algorithm;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::time::Duration;

@@ -1,13 +1,13 @@
 //! Fetches blocks with their signers.
 
-use conclave_consensus::clients::client::browser_core::NoReply;
-use conclave_consensus::clients::client::header_claims::MarkedHeader;
-use conclave_consensus::clients::frames::browse_wire::{Entry, Query, Reply};
-use conclave_consensus::common::membership::{Member, Membership};
-use conclave_consensus::common::message::{BlockHeader, SignedRequest};
-use conclave_consensus::common::protocols::Protocol;
-use conclave_consensus::common::types::{RequestPosition, Sequence};
+use conclave_client_core::browser_core::NoReply;
+use conclave_client_core::header_claims::MarkedHeader;
 use conclave_crypto::signature::Signature;
+use conclave_protocol::frames::browse_wire::{Entry, Query, Reply};
+use conclave_protocol::membership::{Member, Membership};
+use conclave_protocol::message::{BlockHeader, SignedRequest};
+use conclave_protocol::protocols::Protocol;
+use conclave_protocol::types::{RequestPosition, Sequence};
 use std::collections::BTreeSet;
 
 use super::{Author, BrowseError, Browser, Mark};
@@ -51,7 +51,7 @@ pub struct BlockRequest {
     pub author: Author,
     /// The request.
     pub request: SignedRequest,
-    /// Its [`Outcome`](conclave_consensus::common::outcome::Outcome), in canonical encoding.
+    /// Its [`Outcome`](conclave_protocol::outcome::Outcome), in canonical encoding.
     pub result: Vec<u8>,
 }
 

@@ -1,10 +1,8 @@
 //! Lists one level of the tree of keys, in which `/` separates the levels.
 
-use conclave_consensus::clients::frames::browse_wire::{
-    Query, Reply, after_child, child, is_folder,
-};
-use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::common::kv::prefix_end;
+use conclave_protocol::frames::browse_wire::{Query, Reply, after_child, child, is_folder};
+use conclave_protocol::frames::read_wire::Consistency;
+use conclave_protocol::kv::prefix_end;
 use serde_bytes::ByteBuf;
 use std::collections::BTreeMap;
 

@@ -3,12 +3,12 @@
 
 use super::{BrowseError, Browser};
 use crate::error::ClientError;
-use conclave_consensus::clients::client::browser_core::NoReply;
-use conclave_consensus::clients::frames::browse_wire::{Query, Reply, Unavailable};
-use conclave_consensus::clients::receipt::EndorsedReceipt;
-use conclave_consensus::common::membership::Member;
-use conclave_consensus::common::message::BlockHeader;
+use conclave_client_core::browser_core::NoReply;
 use conclave_crypto::Signature;
+use conclave_protocol::frames::browse_wire::{Query, Reply, Unavailable};
+use conclave_protocol::membership::Member;
+use conclave_protocol::message::BlockHeader;
+use conclave_protocol::receipt::EndorsedReceipt;
 
 /// The result of [`Browser::endorse`].
 #[derive(Clone, Debug)]
@@ -129,8 +129,8 @@ fn compare(header: &BlockHeader, replies: Vec<(Member, Attested)>) -> Result<Com
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, Timestamp};
     use conclave_crypto::{Digest, SecretKey};
+    use conclave_protocol::types::{Epoch, ReplicaId, Sequence, Timestamp};
 
     fn header(time: u64) -> BlockHeader {
         BlockHeader {

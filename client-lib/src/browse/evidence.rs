@@ -1,11 +1,9 @@
 //! Fetches evidence files.
 
-use conclave_consensus::agreement::evidence::{
-    Accusation, EVIDENCE_BYTES_MAX, EvidenceFile, Proven,
-};
-use conclave_consensus::clients::client::browser_core::NoReply;
-use conclave_consensus::clients::frames::browse_wire::{PAGE_BYTES_MAX, Query, Reply};
-use conclave_consensus::common::membership::Member;
+use conclave_client_core::browser_core::NoReply;
+use conclave_protocol::evidence::{Accusation, EVIDENCE_BYTES_MAX, EvidenceFile, Proven};
+use conclave_protocol::frames::browse_wire::{PAGE_BYTES_MAX, Query, Reply};
+use conclave_protocol::membership::Member;
 
 use super::{BrowseError, Browser};
 

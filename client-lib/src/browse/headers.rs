@@ -1,15 +1,15 @@
 //! Establishes the members of each epoch and the headers of blocks, against which all contents are checked.
 
-use conclave_consensus::clients::client::browser_core::{NoHeader, NoReply};
-use conclave_consensus::clients::client::header_chain::HeaderChain;
-use conclave_consensus::clients::client::header_claims::{HeaderClaims, MarkedHeader};
-use conclave_consensus::clients::frames::browse_wire::{Entry, ITEMS_MAX, Query, Reply};
-use conclave_consensus::clients::receipt::HEADERS_MAX;
-use conclave_consensus::common::epoch_chain::EpochLink;
-use conclave_consensus::common::state_proof::RowName;
-use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::anchors;
+use conclave_client_core::browser_core::{NoHeader, NoReply};
+use conclave_client_core::header_chain::HeaderChain;
+use conclave_client_core::header_claims::{HeaderClaims, MarkedHeader};
 use conclave_crypto::Digest;
+use conclave_protocol::anchors;
+use conclave_protocol::epoch_chain::EpochLink;
+use conclave_protocol::frames::browse_wire::{Entry, ITEMS_MAX, Query, Reply};
+use conclave_protocol::receipt::HEADERS_MAX;
+use conclave_protocol::state_proof::RowName;
+use conclave_protocol::types::Sequence;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::asking::Replies;

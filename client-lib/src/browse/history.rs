@@ -1,14 +1,14 @@
 //! Fetches the history of a key. A [`LifeWalk`] proves that no version is missing, and an [`EarlierWalk`] checks what came before.
 
-use conclave_consensus::clients::client::browser_core::{
+use conclave_client_core::browser_core::{
     ChangeBatch, EarlierWalk, LifeWalk, NoReply, ProvenChange,
 };
-use conclave_consensus::clients::frames::browse_wire::{Entry, PageEnd, Query, Reply, Unavailable};
-use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::clients::receipt::Receipt;
-use conclave_consensus::common::key_changes::KeyChange;
-use conclave_consensus::common::membership::Member;
-use conclave_consensus::common::types::{RequestPosition, Sequence, Timestamp};
+use conclave_protocol::frames::browse_wire::{Entry, PageEnd, Query, Reply, Unavailable};
+use conclave_protocol::frames::read_wire::Consistency;
+use conclave_protocol::key_changes::KeyChange;
+use conclave_protocol::membership::Member;
+use conclave_protocol::receipt::Receipt;
+use conclave_protocol::types::{RequestPosition, Sequence, Timestamp};
 use std::collections::BTreeSet;
 use std::fmt;
 

@@ -34,10 +34,10 @@ mod state_proofs;
 
 pub use block::{Block, BlockRequest, Signer};
 pub use children::{Child, Children};
-pub use conclave_consensus::clients::client::header_claims::Mark;
-pub use conclave_consensus::common::past::Moment;
-pub use conclave_consensus::common::past::{Page as PastPage, Selection};
-pub use conclave_consensus::common::types::RequestPosition;
+pub use conclave_client_core::header_claims::Mark;
+pub use conclave_protocol::past::Moment;
+pub use conclave_protocol::past::{Page as PastPage, Selection};
+pub use conclave_protocol::types::RequestPosition;
 pub use endorsing::{Comparison, Endorsement};
 pub use history::{Change, EarlierLives, Gap, History, HistoryCursor, HistoryOptions};
 pub use moments::Located;
@@ -45,14 +45,12 @@ pub use receipts::FetchedReceipt;
 pub use state_proofs::Unanchored;
 
 use crate::own_replicas;
-use conclave_config::ConfigError;
-use conclave_config::ExitCode;
-use conclave_consensus::clients::client::browser_core::BrowserCore;
-use conclave_consensus::clients::client::header_chain::HeaderChain;
-use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::common::membership::Member;
-use conclave_consensus::common::types::{ClientId, ReplicaId, Sequence};
+use conclave_client_core::browser_core::BrowserCore;
+use conclave_client_core::header_chain::HeaderChain;
+use conclave_config::{ConfigError, ExitCode};
 use conclave_crypto::Digest;
+use conclave_protocol::membership::{Genesis, Member};
+use conclave_protocol::types::{ClientId, ReplicaId, Sequence};
 use std::collections::BTreeMap;
 use std::fmt;
 

@@ -1,14 +1,14 @@
 //! Finds the block after which the ledger was as it was at some time.
 
+use conclave_client_core::browser_core::NoReply;
 use conclave_config::date;
-use conclave_consensus::clients::client::browser_core::NoReply;
-use conclave_consensus::clients::frames::past_wire::{Query, Reply};
-use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::common::kv::Transaction;
-use conclave_consensus::common::past::Moment;
-use conclave_consensus::common::types::{Sequence, Timestamp};
-use conclave_consensus::common::version::ClusterVersion;
-use conclave_consensus::common::wire;
+use conclave_protocol::frames::past_wire::{Query, Reply};
+use conclave_protocol::frames::read_wire::Consistency;
+use conclave_protocol::kv::Transaction;
+use conclave_protocol::past::Moment;
+use conclave_protocol::types::{Sequence, Timestamp};
+use conclave_protocol::version::ClusterVersion;
+use conclave_protocol::wire;
 use std::collections::BTreeSet;
 use std::time::Instant;
 
@@ -58,7 +58,7 @@ impl Browser {
         let height = match moment {
             Moment::After(height) => height,
             Moment::Before(time) => return self.locate_time(time).await,
-            Moment::Now | _ => self.present_height().await?,
+            Moment::Now => self.present_height().await?,
         };
         Ok(Located { height, time: self.time_of(height).await?, next_time: None })
     }

@@ -2,10 +2,10 @@
 //!
 //! An observer only supplies contents. They are checked like a voter's, and its word counts for no agreement.
 
-use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::common::membership::Member;
-use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::execution::governance::Seating;
+use conclave_protocol::frames::read_wire::Consistency;
+use conclave_protocol::governance::Seating;
+use conclave_protocol::membership::Member;
+use conclave_protocol::types::ReplicaId;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Browser;

@@ -1,11 +1,11 @@
 //! Fetches the rows of a range of keys after any block, and its changes in a period, one page at a time.
 
-use conclave_consensus::clients::client::browser_core::NoReply;
-use conclave_consensus::clients::client::past_tally::{AgreedPage, PastTally};
-use conclave_consensus::clients::frames::browse_wire::Unavailable;
-use conclave_consensus::clients::frames::past_wire::{Query, Reply};
-use conclave_consensus::common::membership::Member;
-use conclave_consensus::common::past::{Cause, Page, Selection};
+use conclave_client_core::browser_core::NoReply;
+use conclave_client_core::past_tally::{AgreedPage, PastTally};
+use conclave_protocol::frames::browse_wire::Unavailable;
+use conclave_protocol::frames::past_wire::{Query, Reply};
+use conclave_protocol::membership::Member;
+use conclave_protocol::past::{Cause, Page, Selection};
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 use tokio::time::timeout;

@@ -3,14 +3,14 @@
 use super::{BrowseError, Browser, Mark};
 use crate::client::Client;
 use crate::error::ClientError;
-use conclave_consensus::clients::client::browser_core::NoReply;
-use conclave_consensus::clients::client::header_chain::HeaderChain;
-use conclave_consensus::clients::client::header_claims::MarkedHeader;
-use conclave_consensus::clients::frames::browse_wire::{Entry, Unavailable};
-use conclave_consensus::clients::receipt::{AnyReceipt, CertifiedReceipt, HEADERS_MAX, Receipt};
-use conclave_consensus::common::state_proof::{ProvenState, RowName};
-use conclave_consensus::common::types::RequestPosition;
-use conclave_consensus::execution::anchors;
+use conclave_client_core::browser_core::NoReply;
+use conclave_client_core::header_chain::HeaderChain;
+use conclave_client_core::header_claims::MarkedHeader;
+use conclave_protocol::anchors;
+use conclave_protocol::frames::browse_wire::{Entry, Unavailable};
+use conclave_protocol::receipt::{AnyReceipt, CertifiedReceipt, HEADERS_MAX, Receipt};
+use conclave_protocol::state_proof::{ProvenState, RowName};
+use conclave_protocol::types::RequestPosition;
 
 /// A receipt that a [`Browser`] has assembled and verified.
 #[derive(Debug)]

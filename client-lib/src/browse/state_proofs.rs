@@ -1,16 +1,16 @@
 //! Fetches rows of a certified state, and the old headers that this state proves.
 
-use conclave_consensus::clients::client::browser_core::{NoReply, StateTally, extend_headers};
-use conclave_consensus::clients::client::header_chain::HeaderChain;
-use conclave_consensus::clients::frames::browse_wire::{Query, Reply};
-use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::clients::receipt::ValueProof;
-use conclave_consensus::common::kv::Transaction;
-use conclave_consensus::common::membership::Member;
-use conclave_consensus::common::message::BlockHeader;
-use conclave_consensus::common::state_proof::{ProvenState, RowName};
-use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::anchors::SUBMITTED_MAX;
+use conclave_client_core::browser_core::{NoReply, StateTally, extend_headers};
+use conclave_client_core::header_chain::HeaderChain;
+use conclave_protocol::anchors::SUBMITTED_MAX;
+use conclave_protocol::frames::browse_wire::{Query, Reply};
+use conclave_protocol::frames::read_wire::Consistency;
+use conclave_protocol::kv::Transaction;
+use conclave_protocol::membership::Member;
+use conclave_protocol::message::BlockHeader;
+use conclave_protocol::receipt::ValueProof;
+use conclave_protocol::state_proof::{ProvenState, RowName};
+use conclave_protocol::types::Sequence;
 use std::collections::BTreeSet;
 use tokio::time::timeout;
 

@@ -6,13 +6,13 @@
 
 use bytes::Bytes;
 use conclave_config::dial::Host;
-use conclave_consensus::clients::frames::client_wire::{ClientFrame, NodeFrame};
-use conclave_consensus::clients::frames::epoch_wire::EPOCH_ENDS_MAX;
-use conclave_consensus::clients::frames::seal_wire;
-use conclave_consensus::common::message::EpochEnd;
-use conclave_consensus::common::types::{Epoch, ReplicaId};
-use conclave_consensus::common::wire::{self, FRAME_BYTES_MAX};
 use conclave_crypto::framing::{CloseCode, FRAME_HEADER, Hello, frame_header};
+use conclave_protocol::frames::client_wire::{ClientFrame, NodeFrame};
+use conclave_protocol::frames::epoch_wire::EPOCH_ENDS_MAX;
+use conclave_protocol::frames::seal_wire;
+use conclave_protocol::message::EpochEnd;
+use conclave_protocol::types::{Epoch, ReplicaId};
+use conclave_protocol::wire::{self, FRAME_BYTES_MAX};
 use tokio::time::timeout;
 
 use super::{CONNECT_TIME, Inbound, Reporter, Streams, Target, open};

@@ -1,11 +1,11 @@
 //! Carries queries for blocks, histories and evidence to single replicas. The caller chooses the replica, checks the
 //! reply and keeps the time.
 
-use conclave_consensus::clients::frames::browse_wire::{self, Frame};
-use conclave_consensus::clients::frames::past_wire;
-use conclave_consensus::common::membership::Member;
-use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::PublicKey;
+use conclave_protocol::frames::browse_wire::{self, Frame};
+use conclave_protocol::frames::past_wire;
+use conclave_protocol::membership::Member;
+use conclave_protocol::types::ReplicaId;
 use std::collections::BTreeMap;
 use tokio::sync::oneshot;
 

@@ -1,12 +1,12 @@
 //! Hands the calls of the library to the core, and turns their outcomes into results and errors.
 
-use conclave_consensus::clients::client::client_core::{CallTime, Callers, Failure, Order, Proven};
-use conclave_consensus::clients::client::page_reader::{Freshness, Paged};
-use conclave_consensus::clients::client::quorum_reader::Agreed;
-use conclave_consensus::clients::frames::page_wire::PageQuery;
-use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::common::kv::call::CallError;
-use conclave_consensus::common::outcome::State;
+use conclave_client_core::client_core::{CallTime, Callers, Failure, Order, Proven};
+use conclave_client_core::page_reader::{Freshness, Paged};
+use conclave_client_core::quorum_reader::Agreed;
+use conclave_protocol::frames::page_wire::PageQuery;
+use conclave_protocol::frames::read_wire::Consistency;
+use conclave_protocol::kv::call::CallError;
+use conclave_protocol::outcome::State;
 use std::time::Instant;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 

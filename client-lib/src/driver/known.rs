@@ -1,10 +1,10 @@
 //! Shares the core's knowledge of the cluster with the callers.
 
-use conclave_consensus::clients::client::announced_seals::AnnouncedSeals;
-use conclave_consensus::clients::client::client_core::{ClientCore, Signing};
-use conclave_consensus::common::epoch_chain::EpochChain;
-use conclave_consensus::common::membership::Limits;
-use conclave_consensus::common::version::ClusterVersion;
+use conclave_client_core::announced_seals::AnnouncedSeals;
+use conclave_client_core::client_core::{ClientCore, Signing};
+use conclave_protocol::epoch_chain::EpochChain;
+use conclave_protocol::membership::Limits;
+use conclave_protocol::version::ClusterVersion;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;

@@ -1,7 +1,7 @@
 //! Opens the core's sessions. Each needs a session file of the home, and the processes of a home open theirs in turn.
 
-use conclave_consensus::clients::client::client_session::{ClientSession, SessionState};
-use conclave_consensus::common::rules::Rules;
+use conclave_client_core::client_session::{ClientSession, SessionState};
+use conclave_protocol::rules::Rules;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use tracing::{debug, warn};

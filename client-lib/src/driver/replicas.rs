@@ -1,16 +1,16 @@
 //! The driver's links to the replicas, and the errors that callers get when too few replicas serve them.
 
 use crate::own_replicas;
+use conclave_client_core::client_session::ClientSession;
 use conclave_config::ConfigError;
 use conclave_config::dial::system_resolver;
-use conclave_consensus::clients::client::client_session::ClientSession;
-use conclave_consensus::clients::frames::client_wire::StatusDetails;
-use conclave_consensus::common::in_flight::Transmission;
-use conclave_consensus::common::membership::Member;
-use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::tls::{client_config, unpinned_client_config};
 use conclave_crypto::transport_limits::TransportLimits;
 use conclave_crypto::versions::WireProtocol;
+use conclave_protocol::frames::client_wire::StatusDetails;
+use conclave_protocol::in_flight::Transmission;
+use conclave_protocol::membership::Member;
+use conclave_protocol::types::ReplicaId;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tracing::{debug, warn};

@@ -1,8 +1,8 @@
 //! Asks all replicas for their status, and waits for those that may still reply.
 
-use conclave_consensus::clients::frames::client_wire::{ClientFrame, NodeStatus};
-use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::common::wire;
+use conclave_protocol::frames::client_wire::{ClientFrame, NodeStatus};
+use conclave_protocol::types::ReplicaId;
+use conclave_protocol::wire;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Instant;

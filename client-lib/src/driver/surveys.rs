@@ -1,9 +1,9 @@
 //! Asks every voter a stale read whose result differs from replica to replica. The caller weighs the replies and keeps
 //! the time.
 
-use conclave_consensus::clients::frames::read_wire::{self, Answer, Consistency, Question};
-use conclave_consensus::common::outcome::{Found, State};
-use conclave_consensus::common::types::ReplicaId;
+use conclave_protocol::frames::read_wire::{self, Answer, Consistency, Question};
+use conclave_protocol::outcome::{Found, State};
+use conclave_protocol::types::ReplicaId;
 use std::collections::BTreeMap;
 use tokio::sync::mpsc;
 

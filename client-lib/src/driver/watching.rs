@@ -1,10 +1,8 @@
 //! Connects the core's watches to the driver's callers.
 
-use conclave_consensus::clients::client::watch::{
-    Action, Barrier, StreamId, Update, WatchId, WatchOptions,
-};
-use conclave_consensus::clients::frames::page_wire::Tip;
-use conclave_consensus::common::kv::call::Revision;
+use conclave_client_core::watch::{Action, Barrier, StreamId, Update, WatchId, WatchOptions};
+use conclave_protocol::frames::page_wire::Tip;
+use conclave_protocol::kv::call::Revision;
 use std::collections::BTreeMap;
 use std::time::Instant;
 use tokio::sync::{mpsc, oneshot};

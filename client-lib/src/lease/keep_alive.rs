@@ -1,6 +1,6 @@
 //! Renews a lease in the background, and tells its holder when it is lost.
 
-use conclave_consensus::common::kv::call::LeaseId;
+use conclave_protocol::kv::call::LeaseId;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -159,7 +159,7 @@ fn is_temporary(failure: &CallFailure) -> bool {
 mod tests {
     use super::*;
     use crate::lease::clock::tests::PRETENDED;
-    use conclave_consensus::common::kv::call::Revision;
+    use conclave_protocol::kv::call::Revision;
     use std::collections::BTreeSet;
     use std::future::{pending, ready};
     use std::sync::Mutex;

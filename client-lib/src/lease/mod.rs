@@ -17,12 +17,12 @@ pub(crate) mod clock;
 mod keep_alive;
 mod renewals;
 
-use conclave_consensus::clients::frames::lease_timers::{Median, TimerQuery};
-use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::common::kv::call::{
+use conclave_protocol::frames::lease_timers::{Median, TimerQuery};
+use conclave_protocol::frames::read_wire::Consistency;
+use conclave_protocol::kv::call::{
     Call, CallError, LeaseCall, LeaseId, LeaseResponse, Reply, Response, Revision,
 };
-use conclave_consensus::common::types::Sequence;
+use conclave_protocol::types::Sequence;
 use serde_bytes::ByteBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -3,14 +3,14 @@
 //! Every renewal has to be ordered, and stays in the ledger. In a shared call it takes 8 bytes instead of a signed
 //! request. A renewal leaves at once, unless another call left within the last 100 ms.
 
+use conclave_client_core::client_core::Order;
 use conclave_config::ConfigError;
-use conclave_consensus::clients::client::client_core::Order;
-use conclave_consensus::common::kv::call::{
+use conclave_crypto::KeyError;
+use conclave_protocol::kv::call::{
     Call, LeaseCall, LeaseId, LeaseResponse, Renewal, Response, Revision,
 };
-use conclave_consensus::common::kv::limits::RENEWALS_MAX;
-use conclave_consensus::common::outcome::Refusal;
-use conclave_crypto::KeyError;
+use conclave_protocol::kv::limits::RENEWALS_MAX;
+use conclave_protocol::outcome::Refusal;
 use std::io;
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;

@@ -1,12 +1,10 @@
 //! One contender for a lock: its lease, its wait in line, and the watch on its own key.
 
-use conclave_consensus::clients::client::watch::WatchOptions;
-use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::clients::lock::{Claim, Standing, token_text};
-use conclave_consensus::clients::receipt::Receipt;
-use conclave_consensus::common::kv::call::{
-    Call, CallError, Delete, KeyRange, LeaseCall, Range, Revision,
-};
+use conclave_client_core::watch::WatchOptions;
+use conclave_protocol::frames::read_wire::Consistency;
+use conclave_protocol::kv::call::{Call, CallError, Delete, KeyRange, LeaseCall, Range, Revision};
+use conclave_protocol::lock::{Claim, Standing, token_text};
+use conclave_protocol::receipt::Receipt;
 use std::convert::Infallible;
 use std::sync::OnceLock;
 use std::time::Duration;

@@ -1,8 +1,8 @@
 //! Elections: locks whose holder, the leader, publishes a value.
 
-use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::clients::lock::{claims, holder};
-use conclave_consensus::common::kv::call::{Entry, KeyRange, OpResult, Response, Revision, Txn};
+use conclave_protocol::frames::read_wire::Consistency;
+use conclave_protocol::kv::call::{Entry, KeyRange, OpResult, Response, Revision, Txn};
+use conclave_protocol::lock::{claims, holder};
 
 use super::contender::{retrying, until_changed};
 use super::{Lock, LockError};

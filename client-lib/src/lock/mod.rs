@@ -7,8 +7,8 @@ mod contender;
 mod election;
 
 use conclave_config::ExitCode;
-use conclave_consensus::common::kv::Relation;
-use conclave_consensus::common::kv::call::{Compare, KeyRange, LeaseId, Revision, Target};
+use conclave_protocol::kv::Relation;
+use conclave_protocol::kv::call::{Compare, KeyRange, LeaseId, Revision, Target};
 use std::time::Duration;
 
 use crate::call_failure::CallFailure;

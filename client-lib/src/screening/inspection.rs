@@ -2,8 +2,8 @@
 
 use conclave_application::Input;
 use conclave_application::declaration::{Place, are_envelope_fields};
-use conclave_consensus::clients::json_outline::Part;
-use conclave_consensus::clients::sealing::inputs::Wrapped;
+use conclave_protocol::json_outline::Part;
+use conclave_protocol::sealing::inputs::Wrapped;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;

@@ -1,7 +1,7 @@
 //! The caller's choices about the inputs of applications.
 
-use conclave_consensus::clients::sealing::Withheld;
-use conclave_consensus::clients::sealing::inputs::has_opened;
+use conclave_protocol::sealing::Withheld;
+use conclave_protocol::sealing::inputs::has_opened;
 use std::sync::Arc;
 
 use super::wrap::Wrap;

@@ -1,6 +1,6 @@
 //! The fields that a caller names for encryption, and where they lie in an input.
 
-use conclave_consensus::clients::json_outline::Part;
+use conclave_protocol::json_outline::Part;
 use serde_json::value::RawValue;
 
 use super::inspection::is_envelope;

@@ -1,14 +1,14 @@
 //! Decrypts the values of results and events, after f+1 replicas have agreed on their envelopes.
 
-use conclave_consensus::clients::client::secrets::decryption::{self, Stored};
-use conclave_consensus::clients::client::watch::Update;
-use conclave_consensus::clients::receipt::{AnyReceipt, Disclosure};
-use conclave_consensus::clients::sealing::Keyring;
-use conclave_consensus::common::kv::HasEntries;
-use conclave_consensus::common::kv::call::{Entry, Event};
-use conclave_consensus::execution::governance::extended::Operation;
+use conclave_client_core::secrets::decryption::{self, Stored};
+use conclave_client_core::watch::Update;
 use conclave_crypto::envelope::{Opening, Secret, is_marked};
 use conclave_crypto::{Digest, digest};
+use conclave_protocol::governance::extended::Operation;
+use conclave_protocol::kv::HasEntries;
+use conclave_protocol::kv::call::{Entry, Event};
+use conclave_protocol::receipt::{AnyReceipt, Disclosure};
+use conclave_protocol::sealing::Keyring;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 

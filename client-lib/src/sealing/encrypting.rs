@@ -1,10 +1,10 @@
 //! Encrypts the values of a request, or refuses it.
 
-use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::clients::sealing::{Keyring, Outgoing, Withheld};
-use conclave_consensus::common::kv::{HasValues, KeyValue};
-use conclave_consensus::execution::governance::{InForce, RecoveryPart};
 use conclave_crypto::envelope::is_marked;
+use conclave_protocol::frames::read_wire::Consistency;
+use conclave_protocol::governance::{InForce, RecoveryPart};
+use conclave_protocol::kv::{HasValues, KeyValue};
+use conclave_protocol::sealing::{Keyring, Outgoing, Withheld};
 use std::borrow::Cow;
 use std::time::Instant;
 

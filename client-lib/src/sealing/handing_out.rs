@@ -1,5 +1,6 @@
 //! An owner gives a client its organization's encryption keys, and the seals that it trusts.
 
+use conclave_client_core::secrets::{SealOwner, descends};
 use conclave_config::ConfigError;
 use conclave_config::client_key::{self, Passphrase};
 use conclave_config::home::client_config::ClientConfig;
@@ -7,12 +8,11 @@ use conclave_config::home::encryption_keys::{self, EncryptionKeys};
 use conclave_config::home::home_keys::HomeKeys;
 use conclave_config::home::node_config;
 use conclave_config::home::seals_file::SealsFile;
-use conclave_consensus::clients::client::secrets::{SealOwner, descends};
-use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::common::membership::ClientEntry;
-use conclave_consensus::common::types::ClientId;
-use conclave_consensus::execution::governance::seals::{Generation, Seal};
 use conclave_crypto::encryption_key::EncryptionKey;
+use conclave_protocol::frames::read_wire::Consistency;
+use conclave_protocol::governance::seals::{Generation, Seal};
+use conclave_protocol::membership::ClientEntry;
+use conclave_protocol::types::ClientId;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

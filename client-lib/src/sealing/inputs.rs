@@ -1,13 +1,13 @@
 //! Sealed values in the inputs of applications, and in the replies and events that pass them on.
 
-use conclave_consensus::clients::receipt::{AnyReceipt, InputDisclosure};
-use conclave_consensus::clients::sealing::inputs::{
+use conclave_crypto::envelope::Opening;
+use conclave_protocol::governance::{Operation, Reply};
+use conclave_protocol::receipt::{AnyReceipt, InputDisclosure};
+use conclave_protocol::sealing::inputs::{
     Wrapped, disclosure_of, envelopes_in, open_all, value_of,
 };
-use conclave_consensus::clients::sealing::{Keyring, Outgoing};
-use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::governance::{Operation, Reply};
-use conclave_crypto::envelope::Opening;
+use conclave_protocol::sealing::{Keyring, Outgoing};
+use conclave_protocol::types::Sequence;
 use serde::de::IgnoredAny;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;

@@ -1,18 +1,18 @@
 //! Reads the list of seals and their generations from the cluster, whenever the keyring lacks them.
 
+use conclave_client_core::announced_seals::AnnouncedSeals;
+use conclave_client_core::client_core::Proven;
+use conclave_client_core::secrets::decryption::replaces;
 use conclave_config::home::encryption_keys::EncryptionKeys;
-use conclave_consensus::clients::client::announced_seals::AnnouncedSeals;
-use conclave_consensus::clients::client::client_core::Proven;
-use conclave_consensus::clients::client::secrets::decryption::replaces;
-use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::clients::sealing::{Cause, Keyring};
-use conclave_consensus::common::outcome::{Outcome, Refusal};
-use conclave_consensus::common::tagged;
-use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::governance::extended::{Denial, Operation, Reply};
-use conclave_consensus::execution::governance::seals::{Generation, Seals};
-use conclave_consensus::execution::governance::takeover::TAKEOVERS_SEARCHED;
 use conclave_crypto::envelope::Secret;
+use conclave_protocol::frames::read_wire::Consistency;
+use conclave_protocol::governance::extended::{Denial, Operation, Reply};
+use conclave_protocol::governance::seals::{Generation, Seals};
+use conclave_protocol::governance::takeover::TAKEOVERS_SEARCHED;
+use conclave_protocol::outcome::{Outcome, Refusal};
+use conclave_protocol::sealing::{Cause, Keyring};
+use conclave_protocol::tagged;
+use conclave_protocol::types::Sequence;
 use std::sync::Arc;
 use std::time::Instant;
 use tokio::sync::MutexGuard;

@@ -38,22 +38,22 @@ mod recipients;
 #[cfg(test)]
 mod tests;
 
-pub use conclave_consensus::clients::client::secrets::decryption::Protection;
-#[doc(hidden)]
-pub use conclave_consensus::clients::sealing::Draft;
-#[doc(hidden)]
-pub use conclave_consensus::clients::sealing::inputs::Wrapped;
-#[doc(hidden)]
-pub use conclave_consensus::execution::governance::seals::{Generation, Recipient, Seal, Seals};
+pub use conclave_client_core::secrets::decryption::Protection;
 pub use conclave_crypto::envelope::Opening;
+#[doc(hidden)]
+pub use conclave_protocol::governance::seals::{Generation, Recipient, Seal, Seals};
+#[doc(hidden)]
+pub use conclave_protocol::sealing::Draft;
+#[doc(hidden)]
+pub use conclave_protocol::sealing::inputs::Wrapped;
 #[doc(hidden)]
 pub use handing_out::HandedOut;
 #[doc(hidden)]
 pub use owner::SealChange;
 
-use conclave_consensus::clients::client::secrets::decryption;
-use conclave_consensus::common::kv::call::Revision;
+use conclave_client_core::secrets::decryption;
 use conclave_crypto::envelope::Envelope;
+use conclave_protocol::kv::call::Revision;
 use std::sync::Arc;
 use std::time::Instant;
 

@@ -1,16 +1,16 @@
 //! An owner seals a prefix, changes its recipients, or takes it over.
 
+use conclave_client_core::secrets::SealOwner;
 use conclave_config::home::seals_file::SealsFile;
-use conclave_consensus::clients::client::secrets::SealOwner;
-use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::clients::sealing::{Cause, Draft, Keyring};
-use conclave_consensus::common::kv::call::Revision;
-use conclave_consensus::common::version::ClusterVersion;
-use conclave_consensus::execution::governance::extended::{Denial, Operation, Reply};
-use conclave_consensus::execution::governance::seals::{Generation, Recipient, Seal};
-use conclave_consensus::execution::governance::{self, Overview};
 use conclave_crypto::envelope::Secret;
 use conclave_crypto::{Digest, Signed};
+use conclave_protocol::frames::read_wire::Consistency;
+use conclave_protocol::governance::extended::{Denial, Operation, Reply};
+use conclave_protocol::governance::seals::{Generation, Recipient, Seal};
+use conclave_protocol::governance::{self, Overview};
+use conclave_protocol::kv::call::Revision;
+use conclave_protocol::sealing::{Cause, Draft, Keyring};
+use conclave_protocol::version::ClusterVersion;
 use std::collections::BTreeSet;
 use std::time::Instant;
 

@@ -3,11 +3,11 @@
 //! The home remembers the client's role and prefix, so a permitted write needs no read. The client refuses only after a
 //! linearizable read, since it may have been added again with another prefix.
 
-use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::clients::sealing::Readers;
-use conclave_consensus::common::authorize;
-use conclave_consensus::common::membership::ClientEntry;
-use conclave_consensus::common::outcome::Refusal;
+use conclave_protocol::authorize;
+use conclave_protocol::frames::read_wire::Consistency;
+use conclave_protocol::membership::ClientEntry;
+use conclave_protocol::outcome::Refusal;
+use conclave_protocol::sealing::Readers;
 use std::sync::Arc;
 use std::time::Instant;
 

@@ -1,6 +1,6 @@
 //! A home with an encryption key writes secrets, so it sends a plain value only where it has said that values are public.
 
-use conclave_consensus::clients::sealing::Outgoing;
+use conclave_protocol::sealing::Outgoing;
 
 use crate::client::Client;
 use crate::error::ClientError;

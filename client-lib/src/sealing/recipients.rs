@@ -1,13 +1,13 @@
 //! An owner makes and publishes its organization's encryption key, and finds the newest keys of its partners.
 
+use conclave_client_core::secrets::SealOwner;
 use conclave_config::home::encryption_keys::IN_AGENT;
-use conclave_consensus::clients::client::secrets::SealOwner;
-use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::common::version::ClusterVersion;
-use conclave_consensus::execution::governance::extended::{Operation, Reply};
-use conclave_consensus::execution::governance::seals::Recipient;
 use conclave_crypto::Signed;
 use conclave_crypto::encryption_key::EncryptionKey;
+use conclave_protocol::frames::read_wire::Consistency;
+use conclave_protocol::governance::extended::{Operation, Reply};
+use conclave_protocol::governance::seals::Recipient;
+use conclave_protocol::version::ClusterVersion;
 use std::time::Instant;
 
 use super::owner::require_done;

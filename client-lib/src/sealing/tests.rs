@@ -1,10 +1,10 @@
 //! What an owner's home remembers of its seals, and passes on to a client.
 
 use conclave_config::home::seals_file::SealsFile;
-use conclave_consensus::clients::sealing::Draft;
-use conclave_consensus::execution::governance::seals::{Generation, Recipient, Seal, Seals};
 use conclave_crypto::encryption_key::EncryptionKey;
 use conclave_crypto::{Digest, SecretKey, Signed};
+use conclave_protocol::governance::seals::{Generation, Recipient, Seal, Seals};
+use conclave_protocol::sealing::Draft;
 
 use super::handing_out::{is_vouched, readmitted};
 use super::owner::record;

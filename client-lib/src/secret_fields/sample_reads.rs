@@ -2,10 +2,10 @@
 
 use conclave_application::Forms;
 use conclave_config::home::samples_file::SamplesFile;
-use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::common::applications::{Advice, Inquiry};
-use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::governance::{Deployments, Operation, Reply};
+use conclave_protocol::applications::{Advice, Inquiry};
+use conclave_protocol::frames::read_wire::Consistency;
+use conclave_protocol::governance::{Deployments, Operation, Reply};
+use conclave_protocol::types::Sequence;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,10 +1,10 @@
 //! Decides whether an input may be sent to an application. Calls, queries, dry runs and explanations all ask here.
 
 use conclave_application::Input;
-use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::clients::sealing::Withheld;
-use conclave_consensus::clients::sealing::inputs::envelopes_in;
-use conclave_consensus::common::applications::{Advice, Failure, Inquiry};
+use conclave_protocol::applications::{Advice, Failure, Inquiry};
+use conclave_protocol::frames::read_wire::Consistency;
+use conclave_protocol::sealing::Withheld;
+use conclave_protocol::sealing::inputs::envelopes_in;
 use std::time::Instant;
 
 use super::sample_reads::{ApplicationList, ApplicationSamples};

@@ -1,7 +1,7 @@
 //! Encrypts the fields that a caller names, and recognizes a call that was wrapped before.
 
-use conclave_consensus::clients::sealing::inputs::{Wrapped, envelopes_in};
-use conclave_consensus::common::outcome::Refusal;
+use conclave_protocol::outcome::Refusal;
+use conclave_protocol::sealing::inputs::{Wrapped, envelopes_in};
 use std::borrow::Cow;
 use std::time::Instant;
 

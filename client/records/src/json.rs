@@ -6,7 +6,7 @@
 
 use conclave_client_lib::text::{from_base64, shown};
 use conclave_config::saved_seal::SavedSeal;
-use conclave_consensus::clients::sealing::inputs::{has_opened, open_all};
+use conclave_protocol::sealing::inputs::{has_opened, open_all};
 use serde::Deserialize;
 use serde::de::{Deserializer, IgnoredAny};
 use serde_json::value::RawValue;

@@ -1,7 +1,7 @@
 //! Lays out keys and values as a spreadsheet, in which the fields of JSON objects are columns.
 
 use conclave_client_lib::text::to_base64;
-use conclave_consensus::clients::json_fields::{self, Lists};
+use conclave_protocol::json_fields::{self, Lists};
 use serde_json::value::RawValue;
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};

@@ -6,9 +6,9 @@ use conclave_client_lib::secret_fields::Demand;
 use conclave_client_lib::text::{printable, shown};
 use conclave_client_lib::{ApplicationError, Client, Replied};
 use conclave_config::ExitCode;
-use conclave_consensus::common::applications::{Failure as Reason, Kind};
-use conclave_consensus::common::version::ClusterVersion;
 use conclave_etcd::position_text;
+use conclave_protocol::applications::{Failure as Reason, Kind};
+use conclave_protocol::version::ClusterVersion;
 use serde_json::Map;
 
 use super::common::json_input::read_json;

@@ -3,8 +3,8 @@
 
 use clap::{Args, Parser};
 use conclave_config::ExitCode;
-use conclave_consensus::common::protocols::Protocol;
-use conclave_consensus::common::quorum::Faults;
+use conclave_protocol::protocols::Protocol;
+use conclave_protocol::quorum::Faults;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;

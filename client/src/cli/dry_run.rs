@@ -1,12 +1,12 @@
 //! `conclave call --dry-run`, and a dry run as JSON.
 
+use conclave_client_core::events::{emitted_json, one_line_of_json};
 use conclave_client_lib::Client;
 use conclave_client_lib::applications::reason_with;
 use conclave_client_lib::internal::input_of;
 use conclave_client_lib::text::{insert_bytes, one_line};
 use conclave_config::ExitCode;
-use conclave_consensus::clients::events::{emitted_json, one_line_of_json};
-use conclave_consensus::common::applications::{DryRun, Failure as Reason, Kind};
+use conclave_protocol::applications::{DryRun, Failure as Reason, Kind};
 use serde_json::{Map, Value, json};
 
 use super::common::{Common, closing};

@@ -3,7 +3,7 @@
 use clap::Args;
 use conclave_client_lib::text::thousands;
 use conclave_config::ExitCode;
-use conclave_consensus::common::kv::call::{KeyRange, Revision};
+use conclave_protocol::kv::call::{KeyRange, Revision};
 use conclave_records::Layout;
 use serde_json::{Value, json};
 use std::ffi::OsString;

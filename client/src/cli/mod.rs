@@ -51,7 +51,7 @@ use conclave_config::program::command_line::{
     CompletionsArgs, ManualArgs, without_empty_variables,
 };
 use conclave_config::program::terminal::for_terminal;
-use conclave_consensus::common::applications::Kind;
+use conclave_protocol::applications::Kind;
 use std::ffi::OsString;
 use std::io::Write as _;
 

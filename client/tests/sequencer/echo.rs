@@ -1,10 +1,10 @@
 //! A state machine that stands in for applications, which the sequencer's cluster of version 1 cannot deploy.
 
-use conclave_consensus::common::applications::{Answer, Failure, Request};
-use conclave_consensus::common::table::StorageError;
-use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::kv::{Budget, KeyValueStore};
-use conclave_consensus::execution::state_machine::{Context, StateMachine, StateView};
+use conclave_ledger::kv::{Budget, KeyValueStore};
+use conclave_ledger::state_machine::{Context, StateMachine, StateView};
+use conclave_protocol::applications::{Answer, Failure, Request};
+use conclave_protocol::table::StorageError;
+use conclave_protocol::types::Sequence;
 
 /// The first block that has capacity for the application `echo`.
 pub(crate) const FIRST_FREE: Sequence = Sequence(5);

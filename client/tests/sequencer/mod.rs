@@ -13,22 +13,8 @@ use conclave_client::cli::for_demo::Network;
 use conclave_config::ConfigError;
 use conclave_config::home::client_config::ClientHome;
 use conclave_config::testnet::{Testnet, TestnetOptions, testnet};
-use conclave_consensus::clients::frames::browse_wire::{self, Frame, Query, Reply};
-use conclave_consensus::clients::frames::client_wire::{
-    ClientFrame, NodeFrame, NodeStatus, StatusDetails,
-};
-use conclave_consensus::clients::frames::epoch_wire::{self, Announcement, Settings};
-use conclave_consensus::clients::frames::read_wire::{self, Answer, Question};
-use conclave_consensus::clients::server::browse_server::BrowseServer;
-use conclave_consensus::common::decision::Committed;
-use conclave_consensus::common::engine_status::EngineStatus;
-use conclave_consensus::common::message::{Batch, SignedRequest};
-use conclave_consensus::common::outcome::Found;
-use conclave_consensus::common::types::{ClientId, Epoch, ReplicaId, Sequence, Timestamp};
-use conclave_consensus::common::wire;
-use conclave_consensus::execution::executor::Executor;
-use conclave_consensus::execution::memory_storage::MemoryStorage;
 use conclave_consensus::host::seal_announcement;
+use conclave_consensus::server::browse_server::BrowseServer;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::framing::{
     CloseCode, FrameAssembler, Hello, PROTOCOL_VERSION, Role, frame_header,
@@ -37,6 +23,18 @@ use conclave_crypto::keys::SecretKey;
 use conclave_crypto::tls::{Alpn, peer_key, server_config};
 use conclave_crypto::transport_limits::TransportLimits;
 use conclave_crypto::versions::{Capability, WireProtocol};
+use conclave_ledger::executor::Executor;
+use conclave_ledger::memory_storage::MemoryStorage;
+use conclave_protocol::decision::Committed;
+use conclave_protocol::engine_status::EngineStatus;
+use conclave_protocol::frames::browse_wire::{self, Frame, Query, Reply};
+use conclave_protocol::frames::client_wire::{ClientFrame, NodeFrame, NodeStatus, StatusDetails};
+use conclave_protocol::frames::epoch_wire::{self, Announcement, Settings};
+use conclave_protocol::frames::read_wire::{self, Answer, Question};
+use conclave_protocol::message::{Batch, SignedRequest};
+use conclave_protocol::outcome::Found;
+use conclave_protocol::types::{ClientId, Epoch, ReplicaId, Sequence, Timestamp};
+use conclave_protocol::wire;
 use echo::StoreWithEcho;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};

@@ -10,11 +10,11 @@ use crate::genesis::founders::Founders;
 use crate::genesis::text::render;
 use crate::parse::document::shown;
 use crate::parse::name;
-use conclave_consensus::common::limits;
-use conclave_consensus::common::membership::{Genesis, Limits, Membership};
-use conclave_consensus::common::protocols::Algorithm;
-use conclave_consensus::common::types::{Epoch, ReplicaId};
-use conclave_consensus::execution::governance::FirstKeys;
+use conclave_protocol::governance::FirstKeys;
+use conclave_protocol::limits;
+use conclave_protocol::membership::{Genesis, Limits, Membership};
+use conclave_protocol::protocols::Algorithm;
+use conclave_protocol::types::{Epoch, ReplicaId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 

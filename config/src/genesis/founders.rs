@@ -3,8 +3,8 @@
 use super::join_file::{self, invalid};
 use crate::error::ConfigError;
 use crate::parse::document::shown;
-use conclave_consensus::common::membership::Member;
-use conclave_consensus::execution::governance::{FirstKeys, TEXT_BYTES_MAX};
+use conclave_protocol::governance::{FirstKeys, TEXT_BYTES_MAX};
+use conclave_protocol::membership::Member;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};

@@ -25,13 +25,12 @@ use crate::genesis::text::quoted;
 use crate::parse::address::Address;
 use crate::parse::document::{self, Section, Source, shown};
 use crate::parse::name;
-use conclave_consensus::common::join::{Join, Seat};
-use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::common::{kind, wire};
-use conclave_consensus::execution::governance::FirstKeys;
-use conclave_crypto::bare_lines;
 use conclave_crypto::signature::{Signed, signing_bytes};
-use conclave_crypto::{Digest, SecretKey, Signature, VerifyingKey};
+use conclave_crypto::{Digest, SecretKey, Signature, VerifyingKey, bare_lines};
+use conclave_protocol::governance::FirstKeys;
+use conclave_protocol::join::{Join, Seat};
+use conclave_protocol::types::ReplicaId;
+use conclave_protocol::{kind, wire};
 use std::path::Path;
 use std::str::FromStr;
 

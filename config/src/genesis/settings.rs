@@ -3,8 +3,8 @@
 use crate::error::ConfigError;
 use crate::parse::document::shown;
 use crate::parse::nearest::nearest;
-use conclave_consensus::common::limits::{LIMIT_KEYS, LimitKey};
-use conclave_consensus::common::membership::Limits;
+use conclave_protocol::limits::{LIMIT_KEYS, LimitKey};
+use conclave_protocol::membership::Limits;
 
 /// The defaults for so many replicas, with these settings.
 ///

@@ -1,8 +1,8 @@
 //! A genesis as a file that explains itself.
 
 use crate::genesis::role_name;
-use conclave_consensus::common::limits::LIMIT_KEYS;
-use conclave_consensus::common::membership::Genesis;
+use conclave_protocol::limits::LIMIT_KEYS;
+use conclave_protocol::membership::Genesis;
 use std::fmt::Write as _;
 
 /// The text of a genesis file. Parsing it gives the same genesis again.

@@ -5,8 +5,8 @@
 
 use crate::parse::address::Address;
 use crate::parse::document::shown;
-use conclave_consensus::common::membership::{ClientEntry, Genesis, Role};
-use conclave_consensus::common::quorum::Faults;
+use conclave_protocol::membership::{ClientEntry, Genesis, Role};
+use conclave_protocol::quorum::Faults;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns a sentence for each probable mistake, with what to do about it.

@@ -4,8 +4,8 @@ use super::members_file::MembersFile;
 use crate::error::ConfigError;
 use crate::parse::address::Address;
 use crate::parse::document::{Section, shown};
-use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::common::types::ReplicaId;
+use conclave_protocol::membership::Genesis;
+use conclave_protocol::types::ReplicaId;
 use std::collections::BTreeMap;
 use std::path::Path;
 

@@ -21,8 +21,8 @@ use crate::home::file_names;
 use crate::home::members_file::MembersFile;
 use crate::home::node_config::{NodeHome, cluster, pinned};
 use crate::parse::document::{self, Section, Source};
-use conclave_consensus::common::membership::{ClientEntry, Genesis};
 use conclave_crypto::{Digest, SecretKey};
+use conclave_protocol::membership::{ClientEntry, Genesis};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 

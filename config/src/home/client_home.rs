@@ -16,15 +16,15 @@ use crate::error::ConfigError;
 use crate::files::{
     HomePaths, create_directory, create_private_directory, is_of_the_file_system, write_file,
 };
-use crate::genesis::text::quoted;
-use crate::genesis::{join_file, text::render};
+use crate::genesis::join_file;
+use crate::genesis::text::{quoted, render};
 use crate::home::client_config::{self, ClientConfig};
 use crate::home::file_names;
 use crate::home::members_file::MembersFile;
-use conclave_consensus::common::join::Join;
-use conclave_consensus::common::membership::Genesis;
 use conclave_crypto::signature::Signed;
 use conclave_crypto::{Digest, PublicKey, SecretKey};
+use conclave_protocol::join::Join;
+use conclave_protocol::membership::Genesis;
 use std::fs;
 use std::path::Path;
 

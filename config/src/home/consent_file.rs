@@ -10,8 +10,8 @@
 use crate::error::ConfigError;
 use crate::files::write_file;
 use crate::parse::document::{self, Section, Source, shown};
-use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::common::version::{ClusterVersion, Consent, LeftBehind};
+use conclave_protocol::types::ReplicaId;
+use conclave_protocol::version::{ClusterVersion, Consent, LeftBehind};
 use std::collections::BTreeSet;
 use std::path::Path;
 

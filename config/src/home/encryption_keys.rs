@@ -6,10 +6,10 @@
 use crate::client_key::{self, Passphrase};
 use crate::error::ConfigError;
 use crate::files::create_private_directory;
-use conclave_consensus::execution::governance::seals::{FormerKey, Generation, Recipient};
 use conclave_crypto::encryption_key::EncryptionKey;
 use conclave_crypto::envelope::Secret;
 use conclave_crypto::{Digest, PublicKey, SecretKey};
+use conclave_protocol::governance::seals::{FormerKey, Generation, Recipient};
 use conclave_system::files::Stamp;
 use std::collections::BTreeMap;
 use std::fs;

@@ -12,9 +12,9 @@ use crate::genesis::assemble::Founding;
 use crate::genesis::founders::check_prefix;
 use crate::genesis::join_file::{self, invalid};
 use crate::genesis::text::render;
-use conclave_consensus::common::join::Join;
-use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::execution::governance::FirstKeys;
+use conclave_protocol::governance::FirstKeys;
+use conclave_protocol::join::Join;
+use conclave_protocol::membership::Genesis;
 use std::path::Path;
 
 /// Adds an owner, a client and a prefix to a replica's join file, in place of any that it has. A home keeps its key, or

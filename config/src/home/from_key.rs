@@ -11,10 +11,10 @@ use super::{FirstOwner, InitOptions, default_http, node_config, node_text, refer
 use crate::error::ConfigError;
 use crate::files::{HomePaths, create_directory, replace_file};
 use crate::genesis;
-use conclave_consensus::common::membership::{Genesis, Member};
-use conclave_consensus::common::protocols::Algorithm;
-use conclave_consensus::common::version::{ClusterVersion, LeftBehind};
 use conclave_crypto::{PublicKey, SecretKey};
+use conclave_protocol::membership::{Genesis, Member};
+use conclave_protocol::protocols::Algorithm;
+use conclave_protocol::version::{ClusterVersion, LeftBehind};
 use std::path::Path;
 
 /// Writes the files that the home lacks, and returns the replica's entry. The home may still have `data/`. `members` is a

@@ -15,12 +15,12 @@
 use crate::error::ConfigError;
 use crate::files::replace_file;
 use crate::parse::document;
-use conclave_consensus::common::epoch_chain::{ChainError, EpochChain, EpochLink};
-use conclave_consensus::common::membership::{Genesis, Member};
-use conclave_consensus::common::roster::Learner;
-use conclave_consensus::common::types::{Epoch, ReplicaId};
 use conclave_crypto::Digest;
 use conclave_crypto::digest::digest;
+use conclave_protocol::epoch_chain::{ChainError, EpochChain, EpochLink};
+use conclave_protocol::membership::{Genesis, Member};
+use conclave_protocol::roster::Learner;
+use conclave_protocol::types::{Epoch, ReplicaId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -17,10 +17,10 @@ use crate::genesis::join_file;
 use crate::home::client_home::{self, ClientOptions};
 use crate::home::members_file::MembersFile;
 use crate::parse::document::{self, Section, Source};
-use conclave_consensus::common::join::Join;
-use conclave_consensus::common::membership::{Genesis, Member};
-use conclave_consensus::execution::governance::FirstKeys;
 use conclave_crypto::signature::Signed;
+use conclave_protocol::governance::FirstKeys;
+use conclave_protocol::join::Join;
+use conclave_protocol::membership::{Genesis, Member};
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 

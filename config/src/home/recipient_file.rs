@@ -4,9 +4,9 @@
 //! space and any text around them do not count, so the file survives mail.
 
 use crate::error::ConfigError;
-use conclave_consensus::common::wire;
-use conclave_consensus::execution::governance::seals::{Recipient, is_signed_by};
 use conclave_crypto::{Digest, Signed};
+use conclave_protocol::governance::seals::{Recipient, is_signed_by};
+use conclave_protocol::wire;
 use data_encoding::{BASE64, BASE64_MIME};
 use std::path::Path;
 

@@ -11,9 +11,9 @@ use crate::genesis::join_file;
 use crate::home::file_names;
 use crate::home::node_config::{self, NodeConfig};
 use crate::home::owner_file::OwnerFile;
-use conclave_consensus::common::join::{Join, Seat};
-use conclave_consensus::common::membership::Member;
 use conclave_crypto::SecretKey;
+use conclave_protocol::join::{Join, Seat};
+use conclave_protocol::membership::Member;
 use std::fs;
 use std::path::Path;
 

@@ -1,6 +1,6 @@
 //! Ledger times as people read them.
 
-use conclave_consensus::common::types::Timestamp;
+use conclave_protocol::types::Timestamp;
 use std::time::{Duration, UNIX_EPOCH};
 
 /// The first millisecond of the year 10000, which the format has no digits for.

@@ -2,8 +2,8 @@
 
 use super::terminal::in_quotes;
 use crate::date;
-use conclave_consensus::common::past::Moment;
-use conclave_consensus::common::types::{Sequence, Timestamp};
+use conclave_protocol::past::Moment;
+use conclave_protocol::types::{Sequence, Timestamp};
 use jiff::civil::{Date, DateTime};
 use jiff::tz::{AmbiguousOffset, TimeZone};
 use std::fmt;

@@ -12,15 +12,16 @@
 use super::{TestnetOptions, check, genesis as new_genesis, remove, require_vacant};
 use crate::error::ConfigError;
 use crate::files::{self, HomePaths};
-use crate::genesis::{self, join_file, text::render};
+use crate::genesis::text::render;
+use crate::genesis::{self, join_file};
 use crate::home::client_home::{sign_for_any_use, write_client, write_with_new_key};
 use crate::home::consent_file::ConsentFile;
 use crate::home::from_key::source::{GENESIS, KEY, OWNER};
 use crate::home::owner_file::OwnerFile;
 use crate::home::{self, NewReplica};
-use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::common::version::{ClusterVersion, LeftBehind};
 use conclave_crypto::SecretKey;
+use conclave_protocol::membership::Genesis;
+use conclave_protocol::version::{ClusterVersion, LeftBehind};
 use std::path::{Path, PathBuf};
 
 const CLIENTS: &str = "clients";

@@ -11,12 +11,12 @@
 //! The same holds for peers: a correct one sends nothing that does not decode or verify. A peer that floods the others
 //! with such messages is treated like one that is down, which costs the others less.
 
-use crate::agreement::engine::Reject;
-use crate::clients::frames::read_wire::Question;
-use crate::common::allowance::Allowance;
-use crate::common::outcome::Found;
-use crate::common::types::ReplicaId;
 use conclave_crypto::PublicKey;
+use conclave_engines::engine::Reject;
+use conclave_protocol::allowance::Allowance;
+use conclave_protocol::frames::read_wire::Question;
+use conclave_protocol::outcome::Found;
+use conclave_protocol::types::ReplicaId;
 use std::collections::BTreeMap;
 use std::ops::{Add, Sub};
 use std::time::Duration;
@@ -142,10 +142,10 @@ where
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::agreement::evidence::{Evidence, Proof, SignedBody};
-    use crate::common::types::Epoch;
     use conclave_crypto::SecretKey;
     use conclave_crypto::signature::Signature;
+    use conclave_protocol::evidence::{Evidence, Proof, SignedBody};
+    use conclave_protocol::types::Epoch;
 
     fn client(seed: u8) -> PublicKey {
         SecretKey::from_seed([seed; 32]).public()

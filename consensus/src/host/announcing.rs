@@ -1,13 +1,13 @@
 //! Knows the epoch that the ledger has reached, and the connections whose clients want to hear of the next one.
 
-use crate::clients::frames::epoch_wire::{Announcement, Settings};
-use crate::common::configuration::Configuration;
-use crate::common::epoch_chain::EpochLink;
-use crate::common::table::StorageError;
-use crate::common::types::Epoch;
-use crate::execution::executor::Executor;
-use crate::execution::state_machine::StateMachine;
-use crate::execution::storage::Storage;
+use conclave_ledger::executor::Executor;
+use conclave_ledger::state_machine::StateMachine;
+use conclave_ledger::storage::Storage;
+use conclave_protocol::configuration::Configuration;
+use conclave_protocol::epoch_chain::EpochLink;
+use conclave_protocol::frames::epoch_wire::{Announcement, Settings};
+use conclave_protocol::table::StorageError;
+use conclave_protocol::types::Epoch;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;

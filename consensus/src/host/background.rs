@@ -2,12 +2,12 @@
 //! behind.
 
 use super::LedgerTask;
-use crate::agreement::engine::Engine;
-use crate::agreement::evidence::Evidence;
-use crate::common::table::StorageError;
-use crate::common::types::{Epoch, ReplicaId, Sequence};
-use crate::execution::ledger::{BatchSupplier, CheckpointJob, LedgerHandle};
-use crate::execution::storage::Storage;
+use conclave_engines::engine::Engine;
+use conclave_ledger::ledger::{BatchSupplier, CheckpointJob, LedgerHandle};
+use conclave_ledger::storage::Storage;
+use conclave_protocol::evidence::Evidence;
+use conclave_protocol::table::StorageError;
+use conclave_protocol::types::{Epoch, ReplicaId, Sequence};
 use std::sync::Arc;
 
 /// One piece of slow work.

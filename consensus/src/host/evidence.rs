@@ -5,12 +5,12 @@
 //! whatever form its proof comes again, and only some faults of each replica are kept, so that a
 //! faulty replica cannot fill the disk.
 
-use crate::agreement::evidence::{Accusation, EVIDENCE_BYTES_MAX, Evidence, EvidenceFile};
-use crate::common::epoch_chain::{ChainError, EpochChain, EpochLink};
-use crate::common::table::{StorageError, Table};
-use crate::execution::ledger::LedgerHandle;
-use crate::execution::storage::{Durability, Storage, WriteBatch};
 use conclave_crypto::digest::Digest;
+use conclave_ledger::ledger::LedgerHandle;
+use conclave_ledger::storage::{Durability, Storage, WriteBatch};
+use conclave_protocol::epoch_chain::{ChainError, EpochChain, EpochLink};
+use conclave_protocol::evidence::{Accusation, EVIDENCE_BYTES_MAX, Evidence, EvidenceFile};
+use conclave_protocol::table::{StorageError, Table};
 use std::sync::Arc;
 
 /// The most proofs that are kept against one replica for one type of message.

@@ -5,14 +5,14 @@
 //! that block asked for, so that a busy owner slows the filling and not the other way round. While a state is fetched
 //! or installed no blocks are asked for, since the new state changes which blocks are missing.
 
-use crate::common::decision::Committed;
-use crate::common::membership::Membership;
-use crate::common::table::StorageError;
-use crate::common::types::{ReplicaId, Sequence};
-use crate::execution::ledger::{LedgerHandle, StoredBlock};
-use crate::execution::storage::Storage;
-use crate::state_sync::{OlderAnswer, OlderBlocks, TransferMessage};
 use conclave_crypto::mistake;
+use conclave_ledger::ledger::{LedgerHandle, StoredBlock};
+use conclave_ledger::state_sync::{OlderAnswer, OlderBlocks, TransferMessage};
+use conclave_ledger::storage::Storage;
+use conclave_protocol::decision::Committed;
+use conclave_protocol::membership::Membership;
+use conclave_protocol::table::StorageError;
+use conclave_protocol::types::{ReplicaId, Sequence};
 
 /// A full reply crosses a link of 1 Mbit/s in this time. If another peer were asked sooner, its copy would compete with the first
 /// for this replica's link, and so would the next one's, until votes and clients no longer get through.

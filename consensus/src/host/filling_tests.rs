@@ -1,7 +1,8 @@
 use super::*;
-use crate::execution::executor::fixture::{genesis, ledger_of};
-use crate::execution::memory_storage::MemoryStorage;
-use crate::state_sync::{TRANSFER_BYTES_MAX, serve_blocks};
+use conclave_ledger::fixture::ledger_of;
+use conclave_ledger::memory_storage::MemoryStorage;
+use conclave_ledger::state_sync::{TRANSFER_BYTES_MAX, serve_blocks};
+use conclave_protocol::fixture::genesis;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 

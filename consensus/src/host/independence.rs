@@ -3,11 +3,11 @@
 //! Other replicas rely on a quorum in three places: for the signatures in a decided batch, for a state that they fetch, and
 //! for the state that replaces theirs after a difference. An independent replica does none of that, so it cannot repair itself.
 
-use crate::agreement::verifier::Verifier;
-use crate::common::decision::Committed;
-use crate::common::message::CheckpointCertificate;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::{mistake, reached};
+use conclave_engines::verifier::Verifier;
+use conclave_protocol::decision::Committed;
+use conclave_protocol::message::CheckpointCertificate;
 use std::sync::Arc;
 
 /// Checks the clients' signatures for an independent replica.

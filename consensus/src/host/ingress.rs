@@ -7,23 +7,23 @@ use super::recent::{Arrival, RecentRequests};
 use super::routes::{Routes, Wanted};
 use super::seal_announcing::SealAnnouncer;
 use super::{LedgerTask, Recorded};
-use crate::clients::frames::client_wire::{ClientFrame, NodeFrame};
-use crate::clients::frames::epoch_wire;
-use crate::clients::frames::read_wire::{self, Consistency};
-use crate::clients::server::reads::{Read, Reads};
-use crate::common::authorize;
-use crate::common::configuration::{GOVERNANCE_BYTES_MAX, accepts_form};
-use crate::common::membership::Limits;
-use crate::common::message::{BlockReplies, SignedRequest};
-use crate::common::outcome::{Outcome, Refusal};
-use crate::common::table::StorageError;
-use crate::common::types::{ClientId, ReadToken, Sequence, SessionId};
-use crate::common::wire::{self, WireError};
-use crate::execution::executor::{Executed, Executor};
-use crate::execution::state_machine::StateMachine;
-use crate::execution::storage::Storage;
+use crate::server::reads::{Read, Reads};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::mistake;
+use conclave_ledger::executor::{Executed, Executor};
+use conclave_ledger::state_machine::StateMachine;
+use conclave_ledger::storage::Storage;
+use conclave_protocol::authorize;
+use conclave_protocol::configuration::{GOVERNANCE_BYTES_MAX, accepts_form};
+use conclave_protocol::frames::client_wire::{ClientFrame, NodeFrame};
+use conclave_protocol::frames::epoch_wire;
+use conclave_protocol::frames::read_wire::{self, Consistency};
+use conclave_protocol::membership::Limits;
+use conclave_protocol::message::{BlockReplies, SignedRequest};
+use conclave_protocol::outcome::{Outcome, Refusal};
+use conclave_protocol::table::StorageError;
+use conclave_protocol::types::{ClientId, ReadToken, Sequence, SessionId};
+use conclave_protocol::wire::{self, WireError};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -44,7 +44,7 @@ pub enum IngressOutput<C> {
     Refuse(NodeFrame),
     /// The frame does not decode, and gets no answer.
     Malformed(WireError),
-    /// Ask the replica by [`Input::Read`](crate::agreement::engine::Input::Read) from which height on a read may run.
+    /// Ask the replica by [`Input::Read`](conclave_engines::engine::Input::Read) from which height on a read may run.
     AskEngine(ReadToken),
     /// Give this task to the ledger's owner.
     Ledger(LedgerTask),

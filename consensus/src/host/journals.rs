@@ -1,18 +1,18 @@
 //! Makes and reads the journal of whichever engine a cluster runs, without starting it.
 
-use crate::agreement::byzantine;
-use crate::agreement::engine::{JournalKey, Record};
-use crate::agreement::journaled::{Journaled, JournaledBatch, Standing};
-use crate::agreement::pbft::Pbft;
-use crate::agreement::raft::Raft;
-use crate::agreement::statements::prepared::verify_prepared_certificate;
-use crate::agreement::tendermint::Tendermint;
-use crate::agreement::tendermint::message::verify_polka;
-use crate::common::decision::Committed;
-use crate::common::membership::Membership;
-use crate::common::message::LedgerTip;
-use crate::common::protocols::Protocol;
 use conclave_crypto::digest::Digest;
+use conclave_engines::byzantine;
+use conclave_engines::engine::{JournalKey, Record};
+use conclave_engines::journaled::{Journaled, JournaledBatch, Standing};
+use conclave_engines::pbft::Pbft;
+use conclave_engines::raft::Raft;
+use conclave_engines::tendermint::Tendermint;
+use conclave_engines::tendermint::message::verify_polka;
+use conclave_protocol::decision::Committed;
+use conclave_protocol::membership::Membership;
+use conclave_protocol::message::LedgerTip;
+use conclave_protocol::protocols::Protocol;
+use conclave_protocol::statements::prepared::verify_prepared_certificate;
 
 /// The records with which the journal of a new replica starts. They say that it has not voted before.
 #[must_use]

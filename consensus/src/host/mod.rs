@@ -13,7 +13,7 @@
 //!
 //! [`FeedHost`] reads the ledger beside its owner, and pushes its changes to the clients that watch them.
 //!
-//! A new [`Effect`](crate::agreement::engine::Effect) needs changes in [`crate::agreement::engine`], in the engine that emits it, and in the
+//! A new [`Effect`](conclave_engines::engine::Effect) needs changes in [`conclave_engines::engine`], in the engine that emits it, and in the
 //! one `match` in [`ReplicaHost::poll`].
 
 mod abuse;

@@ -3,18 +3,18 @@
 //! A notice is a request that the replica signs with its own key and hands to its own engine. It is sent again, less and
 //! less often, until the roster shows that it was executed.
 
-use crate::common::join::Join;
-use crate::common::membership::Member;
-use crate::common::message::{Request, RequestBody, SignedRequest};
-use crate::common::quorum::Faults;
-use crate::common::roster::{Roster, Stage};
-use crate::common::rules::Rules;
-use crate::common::types::{ReplicaId, RequestNumber, SessionId, Timestamp};
-use crate::common::version::ClusterVersion;
-use crate::execution::governance::{Notice, Operation};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::signature::Signed;
+use conclave_protocol::governance::{Notice, Operation};
+use conclave_protocol::join::Join;
+use conclave_protocol::membership::Member;
+use conclave_protocol::message::{Request, RequestBody, SignedRequest};
+use conclave_protocol::quorum::Faults;
+use conclave_protocol::roster::{Roster, Stage};
+use conclave_protocol::rules::Rules;
+use conclave_protocol::types::{ReplicaId, RequestNumber, SessionId, Timestamp};
+use conclave_protocol::version::ClusterVersion;
 use std::sync::Arc;
 
 /// The wait before a notice is sent a second time, milliseconds. It doubles each time.
@@ -110,7 +110,7 @@ impl Notices {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::execution::executor::fixture::{genesis, key};
+    use conclave_protocol::fixture::{genesis, key};
 
     #[test]
     fn the_join_of_an_owner_is_sent_only_to_a_cluster_that_accepts_it() {

@@ -2,18 +2,18 @@
 //! away as a [`Scan`], because blocks must not wait for a long range or for many changes to be undone.
 
 use super::Offence;
-use crate::clients::frames::page_wire::{PageBatch, PageQuery, PageReply, PageResult, Tip};
-use crate::clients::frames::read_wire::Question;
-use crate::clients::server::page_server::{self, Work};
-use crate::clients::server::reads::Read;
-use crate::common::authorize;
-use crate::common::outcome::{Found, State};
-use crate::common::table::StorageError;
-use crate::common::types::Timestamp;
-use crate::execution::executor::Executor;
-use crate::execution::state_machine::StateMachine;
-use crate::execution::storage::{Snapshot, Storage};
+use crate::server::page_server::{self, Work};
+use crate::server::reads::Read;
 use conclave_crypto::digest::Digest;
+use conclave_ledger::executor::Executor;
+use conclave_ledger::state_machine::StateMachine;
+use conclave_ledger::storage::{Snapshot, Storage};
+use conclave_protocol::authorize;
+use conclave_protocol::frames::page_wire::{PageBatch, PageQuery, PageReply, PageResult, Tip};
+use conclave_protocol::frames::read_wire::Question;
+use conclave_protocol::outcome::{Found, State};
+use conclave_protocol::table::StorageError;
+use conclave_protocol::types::Timestamp;
 use std::fmt;
 use std::sync::Arc;
 

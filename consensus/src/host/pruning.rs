@@ -11,16 +11,17 @@
 #[cfg(test)]
 mod tests;
 
-use crate::common::retention::Retention;
-use crate::common::table::{StorageError, Table};
-use crate::common::transfer_target::TransferTarget;
-use crate::common::types::Sequence;
-use crate::execution::clearance::Clearance;
-use crate::execution::ledger::{self, LedgerHandle, StateAt};
-use crate::execution::own_snapshot::{OwnSnapshot, Saving, SavingStep};
-use crate::execution::registry;
-use crate::execution::storage::Storage;
 use conclave_crypto::{mistake, reached, simulation};
+use conclave_ledger::clearance::Clearance;
+use conclave_ledger::ledger::{self, LedgerHandle, StateAt};
+use conclave_ledger::own_snapshot::OwnSnapshot;
+use conclave_ledger::own_snapshot::saving::{Saving, SavingStep};
+use conclave_ledger::registry;
+use conclave_ledger::storage::Storage;
+use conclave_protocol::retention::Retention;
+use conclave_protocol::table::{StorageError, Table};
+use conclave_protocol::transfer_target::TransferTarget;
+use conclave_protocol::types::Sequence;
 use std::sync::Arc;
 
 /// The time between two looks at the ledger. The simulator's runs last only seconds. Milliseconds.

@@ -9,8 +9,8 @@
 //! that client itself sent it here, and only once for each time that it did: a faulty primary can order a request that
 //! it once recorded as often as it likes.
 
-use crate::common::generations::Generations;
 use conclave_crypto::digest::Digest;
+use conclave_protocol::generations::Generations;
 use parking_lot::{Mutex, MutexGuard};
 
 /// The history of a request.

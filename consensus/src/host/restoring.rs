@@ -2,17 +2,17 @@
 //! restore never changes. Also the journal that a replica adopts if it cannot rejoin.
 
 use super::journals::initial_records;
-use crate::agreement::byzantine::{self, EngineConfig};
-use crate::agreement::engine::JournalKey;
-use crate::agreement::pbft::Pbft;
-use crate::agreement::raft::{self, Adopted, Raft, RaftConfig};
-use crate::agreement::tendermint::Tendermint;
-use crate::common::membership::Genesis;
-use crate::common::message::LedgerTip;
-use crate::common::protocols::Protocol;
-use crate::common::types::{ReplicaId, Timestamp};
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::mistake;
+use conclave_engines::byzantine::{self, EngineConfig};
+use conclave_engines::engine::JournalKey;
+use conclave_engines::pbft::Pbft;
+use conclave_engines::raft::{self, Adopted, Raft, RaftConfig};
+use conclave_engines::tendermint::Tendermint;
+use conclave_protocol::membership::Genesis;
+use conclave_protocol::message::LedgerTip;
+use conclave_protocol::protocols::Protocol;
+use conclave_protocol::types::{ReplicaId, Timestamp};
 use std::sync::Arc;
 
 /// The journal that this replica adopts from those of the survivors, in a cluster whose replicas cannot rejoin.

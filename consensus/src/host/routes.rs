@@ -5,8 +5,8 @@
 //!
 //! A session is abandoned when the last connection that has used it is gone.
 
-use crate::common::message::RequestKey;
-use crate::common::types::{ClientId, SessionId};
+use conclave_protocol::message::RequestKey;
+use conclave_protocol::types::{ClientId, SessionId};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -210,8 +210,8 @@ fn remove<K: Ord, C: Ord>(map: &mut BTreeMap<K, BTreeSet<C>>, key: &K, connectio
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::common::types::RequestNumber;
     use conclave_crypto::keys::PublicKey;
+    use conclave_protocol::types::RequestNumber;
 
     fn key(client: u8, session: u64) -> RequestKey {
         RequestKey {

@@ -1,12 +1,12 @@
 //! Knows the seals, versions and expulsions on this replica's disk, and the connections whose clients hear of their changes.
 
 use super::announcing::Announce;
-use crate::clients::frames::seal_wire::SealAnnouncement;
-use crate::execution::executor::Executor;
-use crate::execution::registry::Registry;
-use crate::execution::state_machine::StateMachine;
-use crate::execution::storage::Storage;
 use conclave_crypto::mistake;
+use conclave_ledger::executor::Executor;
+use conclave_ledger::registry::Registry;
+use conclave_ledger::state_machine::StateMachine;
+use conclave_ledger::storage::Storage;
+use conclave_protocol::frames::seal_wire::SealAnnouncement;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;

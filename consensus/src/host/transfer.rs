@@ -10,22 +10,23 @@
 use super::LedgerTask;
 use super::filling::{CertificateCheck, Filled, Filling};
 use super::pruning::{Pruner, Pruning, Served, SnapshotOutcome, state_bytes};
-use crate::common::epoch_chain::{ChainError, MemberKeys};
-use crate::common::membership::Membership;
-use crate::common::message::EpochEnd;
-use crate::common::retention::Retention;
-use crate::common::table::{StorageError, Table};
-use crate::common::transfer_target::TransferTarget;
-use crate::common::types::{ReplicaId, Sequence};
-use crate::execution::clearance::Clearance;
-use crate::execution::ledger::{LedgerHandle, StateAt};
-use crate::execution::staging::FetchNumber;
-use crate::execution::storage::{Durability, Storage};
-use crate::state_sync::{
-    Blame, FetchAction, Fetched, Progress, ProvenEpochs, Serving, StateFetch, TransferMessage,
-};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::reached;
+use conclave_ledger::clearance::Clearance;
+use conclave_ledger::ledger::{LedgerHandle, StateAt};
+use conclave_ledger::staging::FetchNumber;
+use conclave_ledger::state_sync::proven_epochs::ProvenEpochs;
+use conclave_ledger::state_sync::{
+    Blame, FetchAction, Fetched, Progress, Serving, StateFetch, TransferMessage,
+};
+use conclave_ledger::storage::{Durability, Storage};
+use conclave_protocol::epoch_chain::{ChainError, MemberKeys};
+use conclave_protocol::membership::Membership;
+use conclave_protocol::message::EpochEnd;
+use conclave_protocol::retention::Retention;
+use conclave_protocol::table::{StorageError, Table};
+use conclave_protocol::transfer_target::TransferTarget;
+use conclave_protocol::types::{ReplicaId, Sequence};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 

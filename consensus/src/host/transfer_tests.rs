@@ -1,13 +1,14 @@
 use super::*;
-use crate::common::membership::{Member, membership_change_digest};
-use crate::common::message::{
+use conclave_crypto::signature::Signed;
+use conclave_ledger::fixture::open;
+use conclave_ledger::memory_storage::MemoryStorage;
+use conclave_protocol::fixture::{genesis, key};
+use conclave_protocol::membership::{Member, membership_change_digest};
+use conclave_protocol::message::{
     Batch, BlockHeader, Change, Checkpoint, CheckpointCertificate, CheckpointVote, Configure,
 };
-use crate::common::quorum::Faults;
-use crate::common::types::{Epoch, Timestamp};
-use crate::execution::executor::fixture::{genesis, key, open};
-use crate::execution::memory_storage::MemoryStorage;
-use conclave_crypto::signature::Signed;
+use conclave_protocol::quorum::Faults;
+use conclave_protocol::types::{Epoch, Timestamp};
 
 type Host = TransferHost<MemoryStorage>;
 

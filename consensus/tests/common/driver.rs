@@ -1,9 +1,9 @@
 //! Every harness gives its [`ReplicaHost`] a queue of inputs and a journal in memory.
 
-use conclave_consensus::agreement::engine::{Effect, Engine, Input, JournalKey, Record};
-use conclave_consensus::agreement::replica::{DurabilityGate, JournalWrite, Step, WriteNumber};
-use conclave_consensus::common::types::{Sequence, Timestamp};
 use conclave_consensus::host::{ReplicaEvent, ReplicaHost, ReplicaOutput};
+use conclave_engines::engine::{Effect, Engine, Input, JournalKey, Record};
+use conclave_engines::replica::{DurabilityGate, JournalWrite, Step, WriteNumber};
+use conclave_protocol::types::{Sequence, Timestamp};
 use rand::RngExt;
 use rand::rngs::StdRng;
 use std::collections::{BTreeMap, VecDeque};

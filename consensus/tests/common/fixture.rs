@@ -1,12 +1,10 @@
 //! The keys, the genesis and the requests that all harnesses use.
 
-use conclave_consensus::common::membership::{
-    ClientEntry, Genesis, Limits, Member, Membership, Role,
-};
-use conclave_consensus::common::message::{Request, RequestBody, SignedRequest};
-use conclave_consensus::common::types::{Epoch, ReplicaId, RequestNumber, SessionId};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
+use conclave_protocol::membership::{ClientEntry, Genesis, Limits, Member, Membership, Role};
+use conclave_protocol::message::{Request, RequestBody, SignedRequest};
+use conclave_protocol::types::{Epoch, ReplicaId, RequestNumber, SessionId};
 use std::sync::Arc;
 
 pub const TICK_MS: u64 = 10;

@@ -1,18 +1,16 @@
 //! Messages that a traitor can sign: any content, but only under a key that it holds.
 
 use super::fixture::replica_key;
-use conclave_consensus::agreement::byzantine::message::Decided;
-use conclave_consensus::agreement::pbft::message::{Message, PrePrepare};
-use conclave_consensus::agreement::statements::certificate::{CommitCertificate, Statement, Vote};
-use conclave_consensus::agreement::statements::prepared::PreparedCertificate;
-use conclave_consensus::agreement::statements::view_change::{NewView, Sealed, ViewChange};
-use conclave_consensus::common::kind;
-use conclave_consensus::common::message::{
-    Batch, Checkpoint, CheckpointCertificate, CheckpointVote,
-};
-use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, View};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
+use conclave_engines::byzantine::message::Decided;
+use conclave_engines::pbft::message::{Message, PrePrepare};
+use conclave_protocol::kind;
+use conclave_protocol::message::{Batch, Checkpoint, CheckpointCertificate, CheckpointVote};
+use conclave_protocol::statements::certificate::{CommitCertificate, Statement, Vote};
+use conclave_protocol::statements::prepared::PreparedCertificate;
+use conclave_protocol::statements::view_change::{NewView, Sealed, ViewChange};
+use conclave_protocol::types::{Epoch, ReplicaId, Sequence, View};
 use std::sync::Arc;
 
 /// Signs for one cluster, in epoch 0.

@@ -2,15 +2,15 @@
 
 use super::cluster::{Cluster, Clustered};
 use super::fixture::replica_key;
-use conclave_consensus::agreement::engine::Input;
-use conclave_consensus::common::message::{Change, Configure, SignedRequest};
-use conclave_consensus::common::quorum::Faults;
-use conclave_consensus::common::roster::{Learner, Roster};
-use conclave_consensus::common::types::{ClientId, ReplicaId};
-use conclave_consensus::common::version::{ClusterVersion, Consent, LeftBehind};
-use conclave_consensus::common::{tagged, wire};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
+use conclave_engines::engine::Input;
+use conclave_protocol::message::{Change, Configure, SignedRequest};
+use conclave_protocol::quorum::Faults;
+use conclave_protocol::roster::{Learner, Roster};
+use conclave_protocol::types::{ClientId, ReplicaId};
+use conclave_protocol::version::{ClusterVersion, Consent, LeftBehind};
+use conclave_protocol::{tagged, wire};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 

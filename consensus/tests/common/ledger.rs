@@ -1,16 +1,16 @@
 //! The smallest ledger that an engine can run with: it chains headers, and changes take effect.
 
 use super::governance;
-use conclave_consensus::common::decision::{Checkpointed, Committed};
-use conclave_consensus::common::epoch_ends::EpochEnds;
-use conclave_consensus::common::membership::{Genesis, Membership};
-use conclave_consensus::common::message::{
+use conclave_crypto::digest::{Digest, digest};
+use conclave_protocol::decision::{Checkpointed, Committed};
+use conclave_protocol::epoch_ends::EpochEnds;
+use conclave_protocol::membership::{Genesis, Membership};
+use conclave_protocol::message::{
     BlockHeader, Change, Checkpoint, CheckpointCertificate, EpochEnd, LedgerTip, NextEpoch,
 };
-use conclave_consensus::common::quorum::Faults;
-use conclave_consensus::common::roster::Roster;
-use conclave_consensus::common::types::{Epoch, Sequence, Timestamp};
-use conclave_crypto::digest::{Digest, digest};
+use conclave_protocol::quorum::Faults;
+use conclave_protocol::roster::Roster;
+use conclave_protocol::types::{Epoch, Sequence, Timestamp};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

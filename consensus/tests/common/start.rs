@@ -1,14 +1,14 @@
 //! How a harness starts each engine.
 
 use crate::common::fixture::replica_key;
-use conclave_consensus::agreement::byzantine::EngineConfig;
-use conclave_consensus::agreement::engine::{Effect, Engine, JournalKey, Record};
-use conclave_consensus::agreement::pbft::Pbft;
-use conclave_consensus::agreement::raft::{Raft, RaftConfig};
-use conclave_consensus::agreement::tendermint::Tendermint;
-use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::common::message::LedgerTip;
-use conclave_consensus::common::types::{ReplicaId, Timestamp};
+use conclave_engines::byzantine::EngineConfig;
+use conclave_engines::engine::{Effect, Engine, JournalKey, Record};
+use conclave_engines::pbft::Pbft;
+use conclave_engines::raft::{Raft, RaftConfig};
+use conclave_engines::tendermint::Tendermint;
+use conclave_protocol::membership::Genesis;
+use conclave_protocol::message::LedgerTip;
+use conclave_protocol::types::{ReplicaId, Timestamp};
 use std::sync::Arc;
 
 /// The state from which a replica starts.

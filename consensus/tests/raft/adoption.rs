@@ -2,9 +2,9 @@
 
 use super::lone::{Lone, append, at};
 use crate::common::fixture::{genesis, limits};
-use conclave_consensus::agreement::raft::{Adopted, Raft};
-use conclave_consensus::common::types::{Sequence, Term, Timestamp};
-use conclave_consensus::common::wire;
+use conclave_engines::raft::{Adopted, Raft};
+use conclave_protocol::types::{Sequence, Term, Timestamp};
+use conclave_protocol::wire;
 
 fn adopt(survivors: &[Lone]) -> Adopted {
     let journals = survivors.iter().map(|it| Vec::from_iter(it.journal.clone())).collect();

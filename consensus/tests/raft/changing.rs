@@ -2,12 +2,12 @@
 
 use super::governed::{Governed, TIMEOUT_MS, at, member, members, voters};
 use crate::common::fixture::replica_key;
-use conclave_consensus::agreement::engine::{Engine, Input};
-use conclave_consensus::agreement::raft::message::Message;
-use conclave_consensus::common::message::{Change, Checkpoint, CheckpointCertificate};
-use conclave_consensus::common::types::{Epoch, ReadToken, ReplicaId, Sequence, Term};
-use conclave_consensus::common::wire;
 use conclave_crypto::digest::Digest;
+use conclave_engines::engine::{Engine, Input};
+use conclave_engines::raft::message::Message;
+use conclave_protocol::message::{Change, Checkpoint, CheckpointCertificate};
+use conclave_protocol::types::{Epoch, ReadToken, ReplicaId, Sequence, Term};
+use conclave_protocol::wire;
 use std::sync::Arc;
 
 #[test]

@@ -1,9 +1,9 @@
 //! Consents, and the switch to cluster version 2.
 
 use super::governed::{Governed, TIMEOUT_MS, at, members};
-use conclave_consensus::agreement::engine::{Engine, Input};
-use conclave_consensus::agreement::raft::message::Message;
-use conclave_consensus::common::types::{ReplicaId, Sequence, Term};
+use conclave_engines::engine::{Engine, Input};
+use conclave_engines::raft::message::Message;
+use conclave_protocol::types::{ReplicaId, Sequence, Term};
 
 #[test]
 fn a_leader_switches_once_the_consents_are_complete_and_their_voters_are_heard() {

@@ -1,8 +1,8 @@
 //! §5.1, §5.2, §5.4.1 and the rules for elections beyond the paper. Quotations are the paper's.
 
 use super::lone::{Lone, append, at, heartbeat, vote_request};
-use conclave_consensus::agreement::raft::message::Message;
-use conclave_consensus::common::types::{ReplicaId, Sequence, Term};
+use conclave_engines::raft::message::Message;
+use conclave_protocol::types::{ReplicaId, Sequence, Term};
 
 #[test]
 fn when_servers_start_up_they_begin_as_followers() {
@@ -290,7 +290,7 @@ fn alive(term: u64, round: u64) -> Message {
 
 #[test]
 fn a_leader_that_is_asked_to_stop_lets_the_follower_with_the_longest_log_lead() {
-    use conclave_consensus::agreement::engine::Input;
+    use conclave_engines::engine::Input;
     let mut lone = Lone::new(3);
     let term = lone.lead();
     lone.hear(2, super::lone::appended(term, 1));
@@ -307,7 +307,7 @@ fn a_leader_that_is_asked_to_stop_lets_the_follower_with_the_longest_log_lead() 
 
 #[test]
 fn leadership_is_not_offered_to_a_follower_that_lost_its_ledger() {
-    use conclave_consensus::agreement::engine::Input;
+    use conclave_engines::engine::Input;
     let mut lone = Lone::new(3);
     let term = lone.lead();
     let mut last = 1;
@@ -329,7 +329,7 @@ fn leadership_is_not_offered_to_a_follower_that_lost_its_ledger() {
 
 #[test]
 fn a_leader_goes_on_when_a_transfer_of_leadership_fails() {
-    use conclave_consensus::agreement::engine::Input;
+    use conclave_engines::engine::Input;
     let mut lone = Lone::new(3);
     let term = lone.lead();
     lone.hear(2, super::lone::appended(term, 1));

@@ -1,8 +1,8 @@
 //! Figures 7 and 8 of the extended paper.
 
 use super::lone::{Lone, append, appended, at, vote_request};
-use conclave_consensus::agreement::raft::message::Message;
-use conclave_consensus::common::types::Term;
+use conclave_engines::raft::message::Message;
+use conclave_protocol::types::Term;
 
 /// Lets a leader and one follower talk until both are silent. Returns how many APPENDs the follower refused.
 fn converse(leader: &mut Lone, follower: &mut Lone) -> usize {

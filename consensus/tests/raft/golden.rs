@@ -1,7 +1,7 @@
 //! Golden scripts of Raft, to be read beside the paper. `UPDATE_GOLDEN=1` rewrites them.
 
 use crate::common::script::check;
-use conclave_consensus::agreement::raft::Raft;
+use conclave_engines::raft::Raft;
 
 #[test]
 fn an_election_and_the_normal_case_run_as_the_script_says() {

@@ -3,17 +3,17 @@
 use crate::common::Ledger;
 use crate::common::driver::{Journal, journal_of, truncate};
 use crate::common::fixture::{EPOCH_MS, TICK_MS, genesis, limits, replica_key, request};
-use conclave_consensus::agreement::engine::{Effect, Engine, Input, To};
-use conclave_consensus::agreement::raft::message::{Append, Entry, Message};
-use conclave_consensus::agreement::raft::{Position, Raft, RaftConfig};
-use conclave_consensus::common::decision::{Checkpointed, Committed};
-use conclave_consensus::common::membership::{Genesis, Member};
-use conclave_consensus::common::message::{Batch, Change, Configure};
-use conclave_consensus::common::roster::{Learner, Roster, Stage};
-use conclave_consensus::common::types::{ReplicaId, Sequence, Term, Timestamp};
-use conclave_consensus::common::version::{ClusterVersion, Consent, LeftBehind, Switch};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
+use conclave_engines::engine::{Effect, Engine, Input, To};
+use conclave_engines::raft::message::{Append, Entry, Message, Position};
+use conclave_engines::raft::{Raft, RaftConfig};
+use conclave_protocol::decision::{Checkpointed, Committed};
+use conclave_protocol::membership::{Genesis, Member};
+use conclave_protocol::message::{Batch, Change, Configure};
+use conclave_protocol::roster::{Learner, Roster, Stage};
+use conclave_protocol::types::{ReplicaId, Sequence, Term, Timestamp};
+use conclave_protocol::version::{ClusterVersion, Consent, LeftBehind, Switch};
 use std::collections::VecDeque;
 use std::sync::Arc;
 

@@ -3,11 +3,11 @@
 use super::lone::{Lone, append, at, entry, heartbeat, vote_request};
 use crate::common::cluster::RaftCluster;
 use crate::common::driver::{Gated, journal_of};
-use conclave_consensus::agreement::engine::{Effect, Input, JournalKey};
-use conclave_consensus::agreement::raft::message::Message;
-use conclave_consensus::common::types::{Sequence, Term};
 use conclave_consensus::host::ReplicaOutput;
 use conclave_crypto::digest::Digest;
+use conclave_engines::engine::{Effect, Input, JournalKey};
+use conclave_engines::raft::message::Message;
+use conclave_protocol::types::{Sequence, Term};
 
 /// A heartbeat that says that a majority holds a checkpoint at this height.
 fn agreed(term: u64, height: u64) -> Message {

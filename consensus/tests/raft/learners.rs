@@ -1,11 +1,11 @@
 //! Learners and observers follow the log, grant votes, and count for nothing.
 
 use super::governed::{Governed, TIMEOUT_MS, at, member};
-use conclave_consensus::agreement::engine::{Engine, Input};
-use conclave_consensus::agreement::raft::message::Message;
-use conclave_consensus::common::roster::{Learner, Stage};
-use conclave_consensus::common::types::{ReadToken, Sequence, Term};
 use conclave_crypto::digest::digest;
+use conclave_engines::engine::{Engine, Input};
+use conclave_engines::raft::message::Message;
+use conclave_protocol::roster::{Learner, Stage};
+use conclave_protocol::types::{ReadToken, Sequence, Term};
 
 #[test]
 fn a_learner_counts_for_no_commit_read_or_lease_and_keeps_no_leader_in_office() {

@@ -3,15 +3,15 @@
 use crate::common::Ledger;
 use crate::common::driver::{Driver, Journal, journal_of, truncate};
 use crate::common::fixture::{EPOCH_MS, TICK_MS, genesis, limits, request};
-use conclave_consensus::agreement::engine::{Engine, Input, JournalKey, To};
-use conclave_consensus::agreement::raft::message::{Append, Entry, Message};
-use conclave_consensus::agreement::raft::{Position, Raft, RaftConfig, RecoverError};
-use conclave_consensus::common::decision::Committed;
-use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::common::message::{Batch, CheckpointCertificate};
-use conclave_consensus::common::types::{Epoch, ReadToken, ReplicaId, Sequence, Term, Timestamp};
-use conclave_consensus::common::wire;
 use conclave_consensus::host::{BackgroundTask, LedgerTask, ReplicaEvent, ReplicaOutput};
+use conclave_engines::engine::{Engine, Input, JournalKey, To};
+use conclave_engines::raft::message::{Append, Entry, Message, Position};
+use conclave_engines::raft::{Raft, RaftConfig, RecoverError};
+use conclave_protocol::decision::Committed;
+use conclave_protocol::membership::Genesis;
+use conclave_protocol::message::{Batch, CheckpointCertificate};
+use conclave_protocol::types::{Epoch, ReadToken, ReplicaId, Sequence, Term, Timestamp};
+use conclave_protocol::wire;
 use std::sync::Arc;
 
 pub struct Lone {

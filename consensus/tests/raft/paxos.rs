@@ -2,9 +2,9 @@
 
 use super::lone::at;
 use super::relative::Replica;
-use conclave_consensus::agreement::raft::family::message::{Message, Succession};
-use conclave_consensus::common::protocols::Relative;
-use conclave_consensus::common::types::Term;
+use conclave_engines::raft::family::message::{Message, Succession};
+use conclave_protocol::protocols::Relative;
+use conclave_protocol::types::Term;
 
 #[test]
 fn a_candidate_that_has_missed_a_longer_timeout_sits_out_until_the_others_can_stand() {

@@ -3,14 +3,14 @@
 use crate::common::Ledger;
 use crate::common::driver::{Driver, journal_of};
 use crate::common::fixture::{EPOCH_MS, TICK_MS, genesis, limits};
-use conclave_consensus::agreement::engine::Input;
-use conclave_consensus::agreement::raft::family::Family;
-use conclave_consensus::agreement::raft::family::message::{Message, Succession};
-use conclave_consensus::agreement::raft::{Raft, RaftConfig};
-use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::common::protocols::Relative;
-use conclave_consensus::common::types::{ReplicaId, Timestamp};
 use conclave_consensus::host::{ReplicaEvent, ReplicaOutput};
+use conclave_engines::engine::Input;
+use conclave_engines::raft::family::Family;
+use conclave_engines::raft::family::message::{Message, Succession};
+use conclave_engines::raft::{Raft, RaftConfig};
+use conclave_protocol::membership::Genesis;
+use conclave_protocol::protocols::Relative;
+use conclave_protocol::types::{ReplicaId, Timestamp};
 use std::sync::Arc;
 
 /// The replica under test. It has the highest id, so ZAB chooses it among equal logs.

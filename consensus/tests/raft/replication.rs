@@ -1,12 +1,12 @@
 //! §5.3, §5.5, §7 and §8. Quotations are the paper's.
 
 use super::lone::{Lone, append, appended, at, entry, heartbeat};
-use conclave_consensus::agreement::engine::Engine;
-use conclave_consensus::agreement::raft::message::Message;
-use conclave_consensus::agreement::verifier::Verifier;
-use conclave_consensus::common::message::SignedRequest;
-use conclave_consensus::common::types::{Sequence, Term};
 use conclave_crypto::digest::Digest;
+use conclave_engines::engine::Engine;
+use conclave_engines::raft::message::Message;
+use conclave_engines::verifier::Verifier;
+use conclave_protocol::message::SignedRequest;
+use conclave_protocol::types::{Sequence, Term};
 
 /// A leader of three whose followers have the first entry of its term.
 fn leader() -> Lone {

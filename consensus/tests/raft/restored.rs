@@ -2,9 +2,9 @@
 
 use super::lone::{Lone, append, appended, at, entry};
 use crate::common::cluster::RaftCluster;
-use conclave_consensus::agreement::engine::Engine;
-use conclave_consensus::agreement::raft::message::{Append, Message};
-use conclave_consensus::common::types::{Sequence, Term};
+use conclave_engines::engine::Engine;
+use conclave_engines::raft::message::{Append, Message};
+use conclave_protocol::types::{Sequence, Term};
 
 fn halts(lines: &[String]) -> bool {
     matches!(lines, [line] if line.starts_with("halts") && line.contains("keep its data"))

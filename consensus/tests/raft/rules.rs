@@ -4,14 +4,12 @@ use super::lone::{Lone, append, appended, at, entry, heartbeat, vote_request};
 use crate::common::cluster::RaftCluster;
 use crate::common::driver::Gated;
 use crate::common::fixture::client_key;
-use conclave_consensus::agreement::engine::{Effect, Engine, Input, JournalKey};
-use conclave_consensus::agreement::raft::RecoverError;
-use conclave_consensus::agreement::raft::message::{Append, Entry, Message};
-use conclave_consensus::common::message::{Batch, Request, RequestBody, SignedRequest};
-use conclave_consensus::common::types::{
-    ReplicaId, RequestNumber, Sequence, SessionId, Term, Timestamp,
-};
 use conclave_crypto::digest::{Digest, digest};
+use conclave_engines::engine::{Effect, Engine, Input, JournalKey};
+use conclave_engines::raft::RecoverError;
+use conclave_engines::raft::message::{Append, Entry, Message};
+use conclave_protocol::message::{Batch, Request, RequestBody, SignedRequest};
+use conclave_protocol::types::{ReplicaId, RequestNumber, Sequence, SessionId, Term, Timestamp};
 use std::sync::Arc;
 
 /// A follower acknowledged 6 to 8; a repeated APPEND with 6 alone comes late; the power fails; the leader dies. If the
@@ -181,12 +179,8 @@ fn the_beginning_of_the_log_is_recorded_before_entries_are_dropped() {
     lone.hear(1, heartbeat(1, 16));
     let (header, state_root) = (Digest::ZERO, Digest::ZERO);
     let height = Sequence(16);
-    let checkpointed = conclave_consensus::common::decision::Checkpointed {
-        height,
-        header,
-        state_root,
-        next: None,
-    };
+    let checkpointed =
+        conclave_protocol::decision::Checkpointed { height, header, state_root, next: None };
     let mut replica = Gated::of(lone.replica.host);
     let step = replica.step([Input::Checkpointed(checkpointed)]);
     let write = step.write.unwrap();
@@ -571,8 +565,8 @@ fn a_follower_that_is_behind_forwards_no_request_again() {
 /// The journal keeps every entry above the newest checkpoint, and a start reads them all.
 #[test]
 fn the_ledger_waits_for_its_checkpoints() {
-    use conclave_consensus::agreement::engine::Input;
-    use conclave_consensus::common::types::Sequence;
+    use conclave_engines::engine::Input;
+    use conclave_protocol::types::Sequence;
     let mut lone = Lone::new(1);
     lone.executes = false;
     lone.pass(10);

@@ -3,8 +3,8 @@
 use super::lone::{Lone, appended, heartbeat};
 use crate::common::cluster::RaftCluster;
 use crate::common::fixture::limits;
-use conclave_consensus::agreement::engine::Engine;
-use conclave_consensus::common::membership::Limits;
+use conclave_engines::engine::Engine;
+use conclave_protocol::membership::Limits;
 
 /// 10 Mbit/s.
 const SLOW: u64 = 1_250;

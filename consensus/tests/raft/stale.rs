@@ -1,9 +1,9 @@
 //! Every message that names a term, with an earlier one: it changes nothing, although the current one would.
 
 use super::lone::{Lone, append, appended, at, heartbeat};
-use conclave_consensus::agreement::engine::Engine;
-use conclave_consensus::agreement::raft::message::Message;
-use conclave_consensus::common::types::{Sequence, Term};
+use conclave_engines::engine::Engine;
+use conclave_engines::raft::message::Message;
+use conclave_protocol::types::{Sequence, Term};
 
 /// The term of the replica under test.
 const TERM: u64 = 5;

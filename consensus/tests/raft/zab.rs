@@ -3,10 +3,10 @@
 use super::lone::{appended, at};
 use super::relative::{ID, Replica};
 use crate::common::fixture::request;
-use conclave_consensus::agreement::engine::Input;
-use conclave_consensus::agreement::raft::family::message::{Message, Succession};
-use conclave_consensus::common::protocols::Relative;
-use conclave_consensus::common::types::Term;
+use conclave_engines::engine::Input;
+use conclave_engines::raft::family::message::{Message, Succession};
+use conclave_protocol::protocols::Relative;
+use conclave_protocol::types::Term;
 
 /// Lets time pass until this round begins. Returns how long that took.
 fn until_round(zab: &mut Replica, next: u64) -> u64 {

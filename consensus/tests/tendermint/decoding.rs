@@ -2,17 +2,17 @@
 
 use crate::common::cluster::Cluster;
 use crate::common::fixture::replica_key;
-use conclave_consensus::agreement::byzantine::message::{Decided, Shared};
-use conclave_consensus::agreement::engine::{DecodeContext, Engine, Reject};
-use conclave_consensus::agreement::statements::certificate::{CommitCertificate, Statement, Vote};
-use conclave_consensus::agreement::tendermint::message::{
-    Message, OwnVotes, PRECOMMIT, PREVOTE, Polka,
-};
-use conclave_consensus::agreement::tendermint::{Progress, Tendermint, verify_polka};
-use conclave_consensus::common::message::Batch;
-use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, Timestamp, View};
-use conclave_consensus::common::wire;
 use conclave_crypto::digest::Digest;
+use conclave_engines::byzantine::message::{Decided, Shared};
+use conclave_engines::engine::{DecodeContext, Engine, Reject};
+use conclave_engines::tendermint::message::{
+    Message, OwnVotes, PRECOMMIT, PREVOTE, Polka, verify_polka,
+};
+use conclave_engines::tendermint::{Progress, Tendermint};
+use conclave_protocol::message::Batch;
+use conclave_protocol::statements::certificate::{CommitCertificate, Statement, Vote};
+use conclave_protocol::types::{Epoch, ReplicaId, Sequence, Timestamp, View};
+use conclave_protocol::wire;
 use std::sync::Arc;
 
 type Context = DecodeContext<Progress>;

@@ -2,10 +2,10 @@
 
 use crate::common::cluster::Cluster;
 use crate::common::fixture::limits;
-use conclave_consensus::agreement::byzantine::message::Shared;
-use conclave_consensus::agreement::tendermint::Tendermint;
-use conclave_consensus::agreement::tendermint::message::Message;
-use conclave_consensus::common::membership::Limits;
+use conclave_engines::byzantine::message::Shared;
+use conclave_engines::tendermint::Tendermint;
+use conclave_engines::tendermint::message::Message;
+use conclave_protocol::membership::Limits;
 
 /// A replica signs no CHECKPOINT that is stable already. So a liar that withholds its own can leave the next proposer without a quorum.
 #[test]

@@ -21,19 +21,19 @@ use crate::common::Ledger;
 use crate::common::driver::Journal;
 use crate::common::fixture::{EPOCH_MS, replica_key, request};
 use crate::common::script::{Script, Scripted, parse};
-use conclave_consensus::agreement::byzantine::message::{Decided, Report, Shared};
-use conclave_consensus::agreement::engine::{Engine, JournalKey, Record};
-use conclave_consensus::agreement::statements::certificate::{CommitCertificate, Statement, Vote};
-use conclave_consensus::agreement::tendermint::Tendermint;
-use conclave_consensus::agreement::tendermint::message::{
-    Message, OwnVotes, PRECOMMIT, PREVOTE, PROPOSAL, Polka, Precommit, Proposal,
-};
-use conclave_consensus::agreement::tendermint::record::{self, Lock, Position};
-use conclave_consensus::common::message::{Batch, Change, CheckpointVote, Rejoin};
-use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, Timestamp, View};
-use conclave_consensus::common::wire;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::{Signature, Signed};
+use conclave_engines::byzantine::message::{Decided, Report, Shared};
+use conclave_engines::engine::{Engine, JournalKey, Record};
+use conclave_engines::tendermint::Tendermint;
+use conclave_engines::tendermint::message::{
+    Message, OwnVotes, PRECOMMIT, PREVOTE, PROPOSAL, Polka, Precommit, Proposal,
+};
+use conclave_engines::tendermint::record::{self, Lock, Position};
+use conclave_protocol::message::{Batch, Change, CheckpointVote, Rejoin};
+use conclave_protocol::statements::certificate::{CommitCertificate, Statement, Vote};
+use conclave_protocol::types::{Epoch, ReplicaId, Sequence, Timestamp, View};
+use conclave_protocol::wire;
 use data_encoding::HEXLOWER;
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
 //! Tests that proposers do not run ahead of a slow ledger.
 
 use crate::common::cluster::Cluster;
-use conclave_consensus::agreement::engine::Engine;
-use conclave_consensus::agreement::tendermint::Tendermint;
+use conclave_engines::engine::Engine;
+use conclave_engines::tendermint::Tendermint;
 
 #[test]
 fn requests_gather_while_a_block_waits_for_the_ledger() {

@@ -1,7 +1,7 @@
 //! Reads requests from JSON.
 
-use conclave_consensus::clients::json_outline::Part;
-use conclave_consensus::common::kv::call::NESTING_MAX;
+use conclave_protocol::json_outline::Part;
+use conclave_protocol::kv::call::NESTING_MAX;
 use data_encoding::BASE64_NOPAD;
 use std::collections::BTreeMap;
 use std::fmt::Display;

@@ -5,7 +5,7 @@ pub(crate) mod responses;
 #[cfg(test)]
 mod tests;
 
-use conclave_consensus::common::kv::call::{Call, Op, OpResult, Reply, Response, Revision};
+use conclave_protocol::kv::call::{Call, Op, OpResult, Reply, Response, Revision};
 use tonic::Status;
 
 use crate::exchange::Exchange;

@@ -1,7 +1,7 @@
 //! Checks etcd's requests on keys, and turns them into the store's operations.
 
-use conclave_consensus::common::kv::Relation;
-use conclave_consensus::common::kv::call::{
+use conclave_protocol::kv::Relation;
+use conclave_protocol::kv::call::{
     self, Bounds, Delete, KeyRange, LeaseId, NESTING_MAX, Op, Put, PutLease, Range, Revision,
     SortBy, Target, Txn,
 };

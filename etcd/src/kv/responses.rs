@@ -1,6 +1,6 @@
 //! Turns the results of the store's operations into etcd's responses.
 
-use conclave_consensus::common::kv::call::{
+use conclave_protocol::kv::call::{
     DeleteResult, Entry, OpResult, PutResult, RangeResult, TxnResult,
 };
 

@@ -1,4 +1,4 @@
-use conclave_consensus::common::kv::call::{
+use conclave_protocol::kv::call::{
     DeleteResult, KeyRange, NESTING_MAX, PutResult, RangeResult, Target, TxnResult,
 };
 use serde_json::json;
@@ -7,7 +7,7 @@ use super::*;
 use crate::json::{FromJson as _, ToJson as _};
 use crate::messages::kv::{Request, RequestOp};
 
-fn txn(text: &str) -> Result<conclave_consensus::common::kv::call::Txn, Status> {
+fn txn(text: &str) -> Result<conclave_protocol::kv::call::Txn, Status> {
     requests::txn(TxnRequest::from_json(text.as_bytes()).unwrap())
 }
 

@@ -7,9 +7,9 @@
 #[cfg(test)]
 mod tests;
 
-use conclave_consensus::clients::client::watch::{Update, WatchId, WatchOptions};
-use conclave_consensus::common::kv::call::{self, Revision};
+use conclave_client_core::watch::{Update, WatchId, WatchOptions};
 use conclave_http::Permit;
+use conclave_protocol::kv::call::{self, Revision};
 use futures_util::future::FutureExt as _;
 use futures_util::stream::{self, Fuse, StreamExt as _};
 use prost::Message as _;

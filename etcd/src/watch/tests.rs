@@ -1,4 +1,4 @@
-use conclave_consensus::common::kv::call::{CallError, Entry, KeyRange};
+use conclave_protocol::kv::call::{CallError, Entry, KeyRange};
 use tokio::sync::mpsc;
 
 use super::*;

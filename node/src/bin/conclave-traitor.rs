@@ -5,12 +5,12 @@
 
 use clap::{Parser, Subcommand};
 use conclave_config::home::node_config::NodeHome;
-use conclave_consensus::agreement::engine::Engine;
-use conclave_consensus::agreement::pbft::Pbft;
-use conclave_consensus::agreement::tendermint::Tendermint;
-use conclave_consensus::common::protocols::{Algorithm, Protocol};
+use conclave_engines::engine::Engine;
+use conclave_engines::pbft::Pbft;
+use conclave_engines::tendermint::Tendermint;
 use conclave_node::server::{self, EngineStart, Shutdown};
 use conclave_node::traitor::{Attack, Treason, alter_block, lone_leader, start_around};
+use conclave_protocol::protocols::{Algorithm, Protocol};
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;

@@ -8,11 +8,11 @@ use conclave_config::home::{
     self, FirstOwner, InitOptions, JoinOptions, Owner, from_key, owner_file, replica_keys,
 };
 use conclave_config::{ExitCode, shell_word};
-use conclave_consensus::common::join::Join;
-use conclave_consensus::common::membership::{Genesis, Member};
-use conclave_consensus::common::protocols::Algorithm;
-use conclave_consensus::common::version::ClusterVersion;
 use conclave_crypto::SecretKey;
+use conclave_protocol::join::Join;
+use conclave_protocol::membership::{Genesis, Member};
+use conclave_protocol::protocols::Algorithm;
+use conclave_protocol::version::ClusterVersion;
 use std::io::Write;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};

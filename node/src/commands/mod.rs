@@ -32,11 +32,11 @@ use conclave_config::program::streams::{
     Destination, open_input, remarks, reserve_standard_output,
 };
 use conclave_config::{ConfigError, ExitCode, key_exit_code};
-use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::common::protocols::Protocol;
-use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::host::journals;
 use conclave_crypto::KeyError;
+use conclave_protocol::membership::Genesis;
+use conclave_protocol::protocols::Protocol;
+use conclave_protocol::version::ClusterVersion;
 use std::fs::File;
 use std::io::{self, ErrorKind, IsTerminal as _, Write as _};
 use std::os::fd::AsFd as _;

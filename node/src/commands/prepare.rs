@@ -3,7 +3,7 @@
 use super::{CommandError, cluster_version, create_journal, tell};
 use conclave_config::home::from_key::source::{Found, Source};
 use conclave_config::home::node_config;
-use conclave_consensus::common::version::ClusterVersion;
+use conclave_protocol::version::ClusterVersion;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;

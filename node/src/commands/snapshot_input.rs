@@ -4,12 +4,12 @@ use crate::commands::{CommandError, tell};
 use conclave_config::ExitCode;
 use conclave_config::home::members_file::MembersFile;
 use conclave_config::home::node_config::NodeConfig;
-use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::common::message::LedgerTip;
-use conclave_consensus::common::table::StorageError;
-use conclave_consensus::execution::snapshot_file::{self, Part, SnapshotError, Summary};
-use conclave_consensus::execution::storage::Storage;
 use conclave_crypto::Digest;
+use conclave_ledger::snapshot_file::{self, Part, SnapshotError, Summary};
+use conclave_ledger::storage::Storage;
+use conclave_protocol::membership::Genesis;
+use conclave_protocol::message::LedgerTip;
+use conclave_protocol::table::StorageError;
 use indicatif::{ProgressBar, ProgressBarIter, ProgressFinish, ProgressStyle};
 use std::fmt::Display;
 use std::fs::File;
@@ -71,7 +71,7 @@ impl<'a> SnapshotFile<'a> {
             .map_err(|error| fault(self.path.display(), error))
     }
 
-    /// See [`snapshot_file::restore`](conclave_consensus::execution::snapshot_file::restore).
+    /// See [`snapshot_file::restore`](conclave_ledger::snapshot_file::restore).
     pub(super) fn restore(
         self,
         genesis: &Genesis,

@@ -5,9 +5,9 @@ use conclave_config::program::command_line::on_disk;
 use conclave_config::testnet::volumes::{self, Founded};
 use conclave_config::testnet::{BASE_PORT, TestnetOptions, testnet};
 use conclave_config::{Address, AddressError, shell_word};
-use conclave_consensus::common::membership::Limits;
-use conclave_consensus::common::protocols::Algorithm;
-use conclave_consensus::common::version::ClusterVersion;
+use conclave_protocol::membership::Limits;
+use conclave_protocol::protocols::Algorithm;
+use conclave_protocol::version::ClusterVersion;
 use std::io::Write as _;
 use std::path::PathBuf;
 

@@ -3,7 +3,7 @@
 use super::{CommandError, own_replica};
 use crate::http::leadership::{NAMED_PATH, NamedTransfer, PATH, Transfer};
 use conclave_config::home::node_config::NodeHome;
-use conclave_consensus::common::types::ReplicaId;
+use conclave_protocol::types::ReplicaId;
 use std::io::Write as _;
 use std::path::PathBuf;
 use std::time::Duration;

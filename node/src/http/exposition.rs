@@ -67,8 +67,8 @@ impl Format {
 mod tests {
     use super::*;
     use crate::metrics::{Metrics, Sent};
-    use conclave_consensus::agreement::engine::Reject;
-    use conclave_consensus::common::types::ReplicaId;
+    use conclave_engines::engine::Reject;
+    use conclave_protocol::types::ReplicaId;
 
     #[test]
     fn each_sample_has_a_type_in_both_formats() {

@@ -7,8 +7,8 @@ use crate::runtime::leadership::Cause;
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use conclave_consensus::common::kind;
-use conclave_consensus::common::types::ReplicaId;
+use conclave_protocol::kind;
+use conclave_protocol::types::ReplicaId;
 use std::time::Duration;
 
 /// The path to which the order is posted.

@@ -7,10 +7,10 @@ use super::Refused;
 use crate::runtime::Shared;
 use crate::runtime::clocks::wall;
 use axum::http::StatusCode;
-use conclave_consensus::common::types::Timestamp;
-use conclave_consensus::common::wire;
 use conclave_crypto::signature::{Signable, Signature, Signed};
 use conclave_crypto::{Digest, SecretKey, VerifyingKey};
+use conclave_protocol::types::Timestamp;
+use conclave_protocol::wire;
 use serde::{Deserialize, Serialize};
 
 /// Largest difference between an order's time and the replica's clock, milliseconds.
@@ -67,7 +67,7 @@ impl<const KIND: u8, T: Serialize + Default> Order<KIND, T> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_consensus::common::kind::{SAVE_SNAPSHOT, TRANSFER_LEADERSHIP};
+    use conclave_protocol::kind::{SAVE_SNAPSHOT, TRANSFER_LEADERSHIP};
 
     #[test]
     fn an_order_must_be_fresh_of_its_kind_and_signed_by_the_replicas_key() {

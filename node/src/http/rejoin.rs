@@ -5,8 +5,8 @@ use super::{CurrentRun, Refused};
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use conclave_consensus::agreement::lost_journals::{EchoOrder, EchoState};
-use conclave_consensus::common::kind;
+use conclave_engines::lost_journals::{EchoOrder, EchoState};
+use conclave_protocol::kind;
 use serde::{Deserialize, Serialize};
 
 /// The path to which the order is posted.
@@ -41,7 +41,7 @@ pub(super) async fn order(
         Some(Ok(EchoState::Waiting(awaited))) => Progress::Awaits(awaited.to_string()),
         Some(Ok(EchoState::Rejoined(block))) => Progress::Rejoined(block.0),
         Some(Err(refusal)) => return Err((StatusCode::CONFLICT, format!("{refusal}\n"))),
-        Some(Ok(_)) | None => {
+        None => {
             return Err((StatusCode::SERVICE_UNAVAILABLE, "the replica is stopping\n".to_owned()));
         }
     }))

@@ -1,10 +1,10 @@
 //! The bytes of the journal's keys, and of a write in its log.
 
 use super::JournalError;
-use conclave_consensus::agreement::engine::{JournalKey, Record};
-use conclave_consensus::common::table::Table;
-use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::storage::WriteBatch;
+use conclave_engines::engine::{JournalKey, Record};
+use conclave_ledger::storage::WriteBatch;
+use conclave_protocol::table::Table;
+use conclave_protocol::types::Sequence;
 
 pub(super) const KEY_LOG: &[u8] = b"log";
 pub(super) const KEY_LOG_BYTES: &[u8] = b"log_bytes";

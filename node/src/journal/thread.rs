@@ -7,10 +7,10 @@
 
 use super::{Journal, JournalDisk};
 use crate::waking::{Waking, Work};
-use conclave_consensus::agreement::replica::{JournalWrite, WriteNumber};
-use conclave_consensus::common::table::StorageError;
-use conclave_consensus::common::types::Sequence;
 use conclave_crypto::cpu_time::Purpose;
+use conclave_engines::replica::{JournalWrite, WriteNumber};
+use conclave_protocol::table::StorageError;
+use conclave_protocol::types::Sequence;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
@@ -440,8 +440,8 @@ mod tests {
     use super::*;
     use crate::journal::Layout;
     use crate::storage::SharedResources;
-    use conclave_consensus::agreement::engine::{JournalKey, Record};
     use conclave_crypto::digest::Digest;
+    use conclave_engines::engine::{JournalKey, Record};
     use std::path::Path;
     use std::sync::mpsc;
 

@@ -2,8 +2,8 @@
 
 use conclave_archive::SharedStatus;
 use conclave_config::archive::Location;
-use conclave_consensus::clients::frames::client_wire::ArchiveStatus;
-use conclave_consensus::common::types::Timestamp;
+use conclave_protocol::frames::client_wire::ArchiveStatus;
+use conclave_protocol::types::Timestamp;
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;

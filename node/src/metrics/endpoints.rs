@@ -1,6 +1,6 @@
 //! Metrics of what the endpoints for peers and for clients refuse and drop.
 
-use conclave_consensus::common::types::ReplicaId;
+use conclave_protocol::types::ReplicaId;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;

@@ -1,9 +1,9 @@
 //! Metrics of the cluster's version, its replicas and the decisions that wait for owners.
 
 use super::gauge;
-use conclave_consensus::common::roster::{Roster, Stage};
-use conclave_consensus::execution::governance::Governance;
-use conclave_consensus::execution::registry;
+use conclave_ledger::registry;
+use conclave_protocol::governance::Governance;
+use conclave_protocol::roster::{Roster, Stage};
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 

@@ -1,9 +1,9 @@
 //! The values that labels of counters can have. Each list is complete, so that every series exists before its first
 //! event.
 
-use conclave_consensus::agreement::engine::Reject;
-use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::common::engine_status::Reason;
+use conclave_engines::engine::Reject;
+use conclave_protocol::engine_status::Reason;
+use conclave_protocol::frames::read_wire::Consistency;
 
 /// Every reason for leaving a view.
 pub(super) const SUSPICIONS: [Reason; 13] = [
@@ -73,8 +73,8 @@ pub(super) fn consistency(consistency: Consistency) -> &'static str {
 mod tests {
     use super::*;
     use crate::metrics::{BlockPhase, Metrics, Sent};
-    use conclave_consensus::common::types::ReplicaId;
-    use conclave_consensus::common::wire;
+    use conclave_protocol::types::ReplicaId;
+    use conclave_protocol::wire;
     use std::collections::BTreeSet;
     use std::time::Duration;
 

@@ -1,8 +1,8 @@
 //! The bytes that each organization has ordered, which fill the disks of all.
 
-use conclave_consensus::common::message::Batch;
-use conclave_consensus::common::types::ClientId;
-use conclave_consensus::execution::registry;
+use conclave_ledger::registry;
+use conclave_protocol::message::Batch;
+use conclave_protocol::types::ClientId;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;

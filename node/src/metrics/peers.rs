@@ -1,6 +1,6 @@
 //! Metrics of the connections to the other replicas.
 
-use conclave_consensus::common::types::ReplicaId;
+use conclave_protocol::types::ReplicaId;
 use parking_lot::Mutex;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::family::Family;

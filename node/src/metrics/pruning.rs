@@ -1,8 +1,8 @@
 //! Metrics of the ledger's floor and of the replica's own snapshot.
 
 use super::gauge;
-use conclave_consensus::common::types::Sequence;
 use conclave_consensus::host::SnapshotOutcome;
+use conclave_protocol::types::Sequence;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 

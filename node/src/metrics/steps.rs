@@ -1,6 +1,6 @@
 //! The share that this replica has in agreement: the messages that it sends, and the batches that it proposes.
 
-use conclave_consensus::agreement::engine::StepKind;
+use conclave_engines::engine::StepKind;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;

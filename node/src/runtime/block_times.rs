@@ -1,7 +1,7 @@
 //! Measures how long blocks take on this replica, phase by phase.
 
-use conclave_consensus::agreement::engine::{SlotStep, StepKind};
-use conclave_consensus::common::types::Sequence;
+use conclave_engines::engine::{SlotStep, StepKind};
+use conclave_protocol::types::Sequence;
 use std::collections::BTreeMap;
 use std::time::Instant;
 

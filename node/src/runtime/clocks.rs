@@ -5,9 +5,9 @@
 //! Where no replica checks the time of a proposal, the proposer checks its own clock against those of its peers.
 
 use conclave_config::{date, dev_clock};
-use conclave_consensus::common::membership::{Genesis, Limits};
-use conclave_consensus::common::message::{Change, EpochEnd};
-use conclave_consensus::common::types::{ReplicaId, Timestamp};
+use conclave_protocol::membership::{Genesis, Limits};
+use conclave_protocol::message::{Change, EpochEnd};
+use conclave_protocol::types::{ReplicaId, Timestamp};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

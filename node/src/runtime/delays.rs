@@ -1,7 +1,7 @@
 //! Tells a cluster that decides nothing from one that has nothing to decide, and records the symptoms of slow links.
 
-use conclave_consensus::clients::frames::client_wire::Transfer;
-use conclave_consensus::common::types::ReplicaId;
+use conclave_protocol::frames::client_wire::Transfer;
+use conclave_protocol::types::ReplicaId;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 

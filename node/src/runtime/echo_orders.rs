@@ -1,6 +1,6 @@
 //! Passes the operator's orders to echo the survivors from the HTTP thread to the replica thread, which looks for one at each tick.
 
-use conclave_consensus::agreement::lost_journals::{EchoOrder, EchoRefusal, EchoState};
+use conclave_engines::lost_journals::{EchoOrder, EchoRefusal, EchoState};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 

@@ -3,12 +3,10 @@
 use super::Shared;
 use crate::storage::RocksStorage;
 use conclave_config::files::{sync_parent, write_whole};
-use conclave_consensus::agreement::evidence::{
-    Accusation, EVIDENCE_BYTES_MAX, Evidence, EvidenceFile,
-};
-use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::common::table::StorageError;
 use conclave_consensus::host::{EvidenceKeeper, Examined, NewFault};
+use conclave_protocol::evidence::{Accusation, EVIDENCE_BYTES_MAX, Evidence, EvidenceFile};
+use conclave_protocol::membership::Genesis;
+use conclave_protocol::table::StorageError;
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{ErrorKind, Read as _};

@@ -1,8 +1,8 @@
 //! How a run of the node ends: any thread reports a reason, and the first one counts.
 
-use conclave_consensus::common::membership::Member;
-use conclave_consensus::common::table::StorageError;
-use conclave_consensus::common::types::Sequence;
+use conclave_protocol::membership::Member;
+use conclave_protocol::table::StorageError;
+use conclave_protocol::types::Sequence;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

@@ -1,8 +1,8 @@
 //! The state of the home and of this replica's identity, which the home thread reports to the other threads.
 
-use conclave_consensus::clients::frames::client_wire::HomeStatus;
-use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::{Digest, PublicKey};
+use conclave_protocol::frames::client_wire::HomeStatus;
+use conclave_protocol::types::ReplicaId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 

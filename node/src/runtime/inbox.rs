@@ -26,7 +26,7 @@
 //!   answers or questions, each of which is judged by itself.
 
 use crate::waking::{Waking, Work};
-use conclave_consensus::common::types::ClientId;
+use conclave_protocol::types::ClientId;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 

@@ -10,18 +10,16 @@ use super::past::PastQueue;
 use super::status_queue::StatusQueue;
 use crate::transport::{ClientEndpointHandle, ConnectionId};
 use bytes::Bytes;
-use conclave_consensus::clients::frames::browse_wire;
-use conclave_consensus::clients::frames::client_wire::NodeFrame;
-use conclave_consensus::clients::frames::feed_wire;
-use conclave_consensus::clients::frames::past_wire;
-use conclave_consensus::clients::frames::read_wire::{self, Answer};
-use conclave_consensus::clients::server::reads::{Read, Reads};
-use conclave_consensus::common::message::SignedRequest;
-use conclave_consensus::common::outcome::Found;
-use conclave_consensus::common::types::{ClientId, ReadToken};
-use conclave_consensus::common::wire;
 use conclave_consensus::host::{IngressHost, IngressOutput, Offence, queue_full};
+use conclave_consensus::server::reads::{Read, Reads};
 use conclave_crypto::versions::Capability;
+use conclave_protocol::frames::client_wire::NodeFrame;
+use conclave_protocol::frames::read_wire::{self, Answer};
+use conclave_protocol::frames::{browse_wire, feed_wire, past_wire};
+use conclave_protocol::message::SignedRequest;
+use conclave_protocol::outcome::Found;
+use conclave_protocol::types::{ClientId, ReadToken};
+use conclave_protocol::wire;
 use std::sync::Arc;
 
 /// Takes clients' frames on the transport's thread; never waits.

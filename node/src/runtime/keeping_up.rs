@@ -1,6 +1,6 @@
 //! Tells whether a voter keeps up, whatever may hold it back: it does if it is where this replica was a while ago.
 
-use conclave_consensus::common::types::Sequence;
+use conclave_protocol::types::Sequence;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 

@@ -1,9 +1,9 @@
 //! Passes the orders to hand over to the replica thread, which looks for them at each tick, and replies when the hand-over has ended.
 
-use conclave_consensus::agreement::candidacy::{Candidacy, Nomination, TransferRefusal};
-use conclave_consensus::agreement::engine::{Engine, Input};
-use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::host::{ReplicaEvent, ReplicaHost};
+use conclave_engines::engine::{Engine, Input};
+use conclave_protocol::candidacy::{Candidacy, Nomination, TransferRefusal};
+use conclave_protocol::types::ReplicaId;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use tokio::sync::oneshot;

@@ -1,8 +1,8 @@
 //! The soundness of the ledger, which the executor's thread reports to the other threads.
 
-use conclave_consensus::common::dispute::Dispute;
-use conclave_consensus::common::message::Checkpoint;
-use conclave_consensus::common::types::Sequence;
+use conclave_protocol::dispute::Dispute;
+use conclave_protocol::message::Checkpoint;
+use conclave_protocol::types::Sequence;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 

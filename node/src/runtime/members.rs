@@ -1,9 +1,9 @@
 //! The ledger's newest roster, for the threads that do not own the ledger.
 
-use conclave_consensus::common::quorum::Faults;
-use conclave_consensus::common::roster::{Roster, Stage};
-use conclave_consensus::common::types::{ReplicaId, Sequence};
-use conclave_consensus::common::version::Consent;
+use conclave_protocol::quorum::Faults;
+use conclave_protocol::roster::{Roster, Stage};
+use conclave_protocol::types::{ReplicaId, Sequence};
+use conclave_protocol::version::Consent;
 use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
 use std::sync::Arc;

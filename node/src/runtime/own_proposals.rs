@@ -1,7 +1,7 @@
 //! Tells which of the decided batches this replica proposed.
 
-use conclave_consensus::agreement::engine::{SlotStep, StepKind};
-use conclave_consensus::common::types::Sequence;
+use conclave_engines::engine::{SlotStep, StepKind};
+use conclave_protocol::types::Sequence;
 use std::collections::BTreeSet;
 
 /// The most undecided slots that are remembered; far more than are in flight at a time.

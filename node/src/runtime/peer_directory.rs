@@ -4,9 +4,9 @@
 //! behind does not know yet, and `node.toml` may give other addresses.
 
 use crate::transport::{Peer, PeerMeshHandle};
-use conclave_consensus::common::membership::Member;
-use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::PublicKey;
+use conclave_protocol::membership::Member;
+use conclave_protocol::types::ReplicaId;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -3,10 +3,10 @@
 use super::inbox::{Inbox, Quota, Source};
 use crate::transport::{ClientEndpointHandle, ConnectionId};
 use bytes::Bytes;
-use conclave_consensus::clients::frames::browse_wire::Frame;
-use conclave_consensus::common::types::ClientId;
-use conclave_consensus::common::wire::{CONTROL_BYTES_MAX, WireError};
 use conclave_consensus::host::Offence;
+use conclave_protocol::frames::browse_wire::Frame;
+use conclave_protocol::types::ClientId;
+use conclave_protocol::wire::{CONTROL_BYTES_MAX, WireError};
 use std::ops::ControlFlow;
 use std::time::Instant;
 

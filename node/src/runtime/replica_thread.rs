@@ -25,14 +25,14 @@ use crate::journal::JournalThread;
 use crate::metrics::{Metrics, gauge, set_total};
 use crate::storage::RocksStorage;
 use crate::transport::{Class, ConnectionId, PeerMeshHandle};
-use conclave_consensus::agreement::engine::{Engine, Input, To};
-use conclave_consensus::common::engine_status::{EngineStatus, ReplicaRole, Suspicion};
-use conclave_consensus::common::types::{ReplicaId, Sequence};
-use conclave_consensus::execution::ledger::LedgerHandle;
 use conclave_consensus::host::{
     BackgroundTask, IngressHost, LedgerTask, ReplicaEvent, ReplicaHost, ReplicaOutput,
 };
 use conclave_crypto::cpu_time::Purpose;
+use conclave_engines::engine::{Engine, Input, To};
+use conclave_ledger::ledger::LedgerHandle;
+use conclave_protocol::engine_status::{EngineStatus, ReplicaRole, Suspicion};
+use conclave_protocol::types::{ReplicaId, Sequence};
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};

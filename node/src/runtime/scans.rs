@@ -4,10 +4,10 @@ use super::Shared;
 use super::inbox::{Inbox, Quota, Source};
 use crate::transport::{ClientEndpointHandle, ConnectionId};
 use bytes::Bytes;
-use conclave_consensus::clients::frames::read_wire::{self, Answer};
-use conclave_consensus::common::outcome::Found;
-use conclave_consensus::common::table::StorageError;
 use conclave_consensus::host::{PagesServed, Scan};
+use conclave_protocol::frames::read_wire::{self, Answer};
+use conclave_protocol::outcome::Found;
+use conclave_protocol::table::StorageError;
 use std::sync::Arc;
 use std::time::Duration;
 

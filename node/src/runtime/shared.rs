@@ -16,16 +16,16 @@ use super::watchdog::Watchdog;
 use crate::metrics::{Metrics, Progress, Sent, set_total};
 use crate::process::ProcessUse;
 use crate::transport::{AbuseBudget, ClientCounters, MeshCounters, PeerCounters};
-use conclave_consensus::agreement::evidence::Accusation;
-use conclave_consensus::clients::frames::client_wire::{
+use conclave_crypto::{Digest, VerifyingKey};
+use conclave_protocol::engine_status::EngineStatus;
+use conclave_protocol::evidence::Accusation;
+use conclave_protocol::frames::client_wire::{
     ACCUSATIONS_MAX, LastSuspicion, NodeStatus, StatusDetails,
 };
-use conclave_consensus::common::engine_status::EngineStatus;
-use conclave_consensus::common::protocols::Protocol;
-use conclave_consensus::common::roster::Stage;
-use conclave_consensus::common::types::{ReplicaId, Sequence};
-use conclave_consensus::common::version::ClusterVersion;
-use conclave_crypto::{Digest, VerifyingKey};
+use conclave_protocol::protocols::Protocol;
+use conclave_protocol::roster::Stage;
+use conclave_protocol::types::{ReplicaId, Sequence};
+use conclave_protocol::version::ClusterVersion;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};

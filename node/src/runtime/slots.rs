@@ -3,13 +3,13 @@
 //! Nothing is noted unless a client has asked for it within the last seconds: a loaded replica handles thousands of
 //! votes a second.
 
-use conclave_consensus::agreement::engine::{SlotStep, StepKind};
-use conclave_consensus::clients::frames::client_wire::SlotHistory;
-use conclave_consensus::common::kv::call::{Implied, OpResult, Reply, Response};
-use conclave_consensus::common::kv::{Answer, OperationResult};
-use conclave_consensus::common::outcome::Outcome;
-use conclave_consensus::common::types::{ReplicaId, Sequence};
-use conclave_consensus::common::wire;
+use conclave_engines::engine::{SlotStep, StepKind};
+use conclave_protocol::frames::client_wire::SlotHistory;
+use conclave_protocol::kv::call::{Implied, OpResult, Reply, Response};
+use conclave_protocol::kv::{Answer, OperationResult};
+use conclave_protocol::outcome::Outcome;
+use conclave_protocol::types::{ReplicaId, Sequence};
+use conclave_protocol::wire;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -3,10 +3,10 @@
 //! The rows are read by whichever thread asks for the next chunk.
 
 use crate::storage::RocksStorage;
-use conclave_consensus::common::table::StorageError;
-use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::ledger::LedgerHandle;
-use conclave_consensus::execution::snapshot_file::SnapshotWriter;
+use conclave_ledger::ledger::LedgerHandle;
+use conclave_ledger::snapshot_file::SnapshotWriter;
+use conclave_protocol::table::StorageError;
+use conclave_protocol::types::Sequence;
 use parking_lot::Mutex;
 use std::sync::{Arc, Weak};
 

@@ -12,12 +12,12 @@ use crate::metrics::Metrics;
 use crate::storage::RocksStorage;
 use crate::transport::{AbuseBudget, Class, Offence, PeerMeshHandle};
 use bytes::Bytes;
-use conclave_consensus::agreement::engine::Reject;
-use conclave_consensus::common::table::StorageError;
-use conclave_consensus::common::types::{ReplicaId, Sequence};
-use conclave_consensus::common::wire::WireError;
 use conclave_consensus::host::{SnapshotOutcome, TransferHost, TransferNote, TransferOutput};
-use conclave_consensus::state_sync::TransferMessage;
+use conclave_engines::engine::Reject;
+use conclave_ledger::state_sync::TransferMessage;
+use conclave_protocol::table::StorageError;
+use conclave_protocol::types::{ReplicaId, Sequence};
+use conclave_protocol::wire::WireError;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 

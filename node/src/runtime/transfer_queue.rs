@@ -3,8 +3,8 @@
 use super::inbox::{Inbox, Source};
 use crate::transport::Delivery;
 use bytes::Bytes;
-use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::host::TransferTask;
+use conclave_protocol::types::ReplicaId;
 use std::sync::Arc;
 
 pub(super) enum Event {

@@ -12,11 +12,11 @@ use super::verify_queue::{VerifyQueue, Work};
 use crate::metrics::Metrics;
 use crate::transport::{AbuseBudget, Credit, Offence};
 use bytes::Bytes;
-use conclave_consensus::agreement::engine::{DecodeContext, Engine, Input, Reject};
-use conclave_consensus::agreement::evidence::Evidence;
-use conclave_consensus::common::message::{Batch, SignedRequest};
-use conclave_consensus::common::types::{ReplicaId, Sequence};
 use conclave_consensus::host::{BackgroundTask, ReplicaEvent};
+use conclave_engines::engine::{DecodeContext, Engine, Input, Reject};
+use conclave_protocol::evidence::Evidence;
+use conclave_protocol::message::{Batch, SignedRequest};
+use conclave_protocol::types::{ReplicaId, Sequence};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -281,14 +281,14 @@ impl<E: Engine + 'static> Verify<E> {
 mod tests {
     use super::super::cells::ExecutorCell;
     use super::*;
-    use conclave_consensus::agreement::evidence::{Proof, SignedBody};
-    use conclave_consensus::agreement::pbft::{Pbft, Progress};
-    use conclave_consensus::common::membership::Membership;
-    use conclave_consensus::common::message::{Request, RequestBody};
-    use conclave_consensus::common::types::Epoch;
     use conclave_crypto::keys::SecretKey;
     use conclave_crypto::signature::Signature;
     use conclave_crypto::{Digest, PublicKey};
+    use conclave_engines::pbft::{Pbft, Progress};
+    use conclave_protocol::evidence::{Proof, SignedBody};
+    use conclave_protocol::membership::Membership;
+    use conclave_protocol::message::{Request, RequestBody};
+    use conclave_protocol::types::Epoch;
 
     const QUOTA: Quota = Quota {
         items: 1_000,

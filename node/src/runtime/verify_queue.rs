@@ -6,9 +6,9 @@
 use super::inbox::{Inbox, Quota, Source};
 use crate::transport::Credit;
 use bytes::Bytes;
-use conclave_consensus::agreement::engine::{DecodeContext, Engine};
-use conclave_consensus::common::message::{Batch, SignedRequest};
-use conclave_consensus::common::types::{ReplicaId, Sequence};
+use conclave_engines::engine::{DecodeContext, Engine};
+use conclave_protocol::message::{Batch, SignedRequest};
+use conclave_protocol::types::{ReplicaId, Sequence};
 use parking_lot::RwLock;
 use std::sync::Arc;
 

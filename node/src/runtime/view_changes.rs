@@ -2,9 +2,9 @@
 //!
 //! Nobody can ask for them beforehand, so they are always noted. A change has only a few messages from each replica.
 
-use conclave_consensus::agreement::engine::ViewStep;
-use conclave_consensus::clients::frames::client_wire::ViewChangeHistory;
-use conclave_consensus::common::types::{Epoch, ReplicaId};
+use conclave_engines::engine::ViewStep;
+use conclave_protocol::frames::client_wire::ViewChangeHistory;
+use conclave_protocol::types::{Epoch, ReplicaId};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};

@@ -6,9 +6,9 @@
 //! connection take turns in the order in which they came.
 
 use crate::transport::ConnectionId;
-use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::clients::server::reads::{Read, Reads};
-use conclave_consensus::common::types::{ReadToken, Sequence};
+use conclave_consensus::server::reads::{Read, Reads};
+use conclave_protocol::frames::read_wire::Consistency;
+use conclave_protocol::types::{ReadToken, Sequence};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -88,8 +88,8 @@ impl WaitingReads {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_consensus::clients::frames::read_wire::Question;
     use conclave_crypto::keys::PublicKey;
+    use conclave_protocol::frames::read_wire::Question;
 
     const HEIGHT: Sequence = Sequence(7);
 

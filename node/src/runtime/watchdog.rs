@@ -1,6 +1,6 @@
 //! Names an application that does not return. It cannot end the run, for which [`Activity`] gives the reason.
 
-use conclave_consensus::execution::applications::{Activity, Running};
+use conclave_ledger::applications::{Activity, Running};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -53,8 +53,8 @@ impl Watchdog {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_consensus::common::types::Sequence;
     use conclave_crypto::keys::PublicKey;
+    use conclave_protocol::types::Sequence;
 
     #[test]
     fn one_long_run_is_named_until_it_ends_and_many_short_ones_are_not() {

@@ -7,8 +7,8 @@ use crate::storage::{Kind, RocksStorage};
 use conclave_archive::{Access, Archiver, Flush, Schedule};
 use conclave_config::archive::{CREDENTIALS_FILE_NAME, Location};
 use conclave_config::home::node_config::NodeConfig;
-use conclave_consensus::execution::clearance::Clearance;
-use conclave_consensus::execution::ledger::LedgerHandle;
+use conclave_ledger::clearance::Clearance;
+use conclave_ledger::ledger::LedgerHandle;
 use std::sync::Arc;
 
 /// The archive of a node, through all its runs.

@@ -15,8 +15,8 @@ use crate::transport::{
     PeerEvent, PeerLimits, PeerMesh, PeerMeshConfig, PeerMeshHandle, Port, TransportThread,
     client_frame_max,
 };
-use conclave_consensus::agreement::engine::{Engine, Input};
 use conclave_consensus::host::ReplicaEvent;
+use conclave_engines::engine::{Engine, Input};
 use parking_lot::RwLock;
 use std::sync::Arc;
 

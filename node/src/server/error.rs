@@ -5,8 +5,8 @@ use crate::journal::JournalError;
 use crate::storage::{Cause, OpenError};
 use crate::transport::TransportError;
 use conclave_config::{ConfigError, ExitCode};
-use conclave_consensus::common::table::StorageError;
-use conclave_consensus::execution::executor::OpenError as LedgerError;
+use conclave_ledger::executor::OpenError as LedgerError;
+use conclave_protocol::table::StorageError;
 
 /// An error that ended a node or kept it from starting.
 #[derive(Debug, thiserror::Error)]

@@ -11,10 +11,10 @@ use conclave_config::home::consent_file::ConsentFile;
 use conclave_config::home::members_file::MembersFile;
 use conclave_config::home::node_config::listening;
 use conclave_config::home::replica_keys;
-use conclave_consensus::common::membership::Member;
-use conclave_consensus::common::version::{ClusterVersion, LeftBehind};
-use conclave_consensus::execution::executor::Executor;
 use conclave_crypto::signature::Signed;
+use conclave_ledger::executor::Executor;
+use conclave_protocol::membership::Member;
+use conclave_protocol::version::{ClusterVersion, LeftBehind};
 use std::sync::Arc;
 
 impl Node {

@@ -15,12 +15,12 @@ use super::{LostJournal, Node, NodeError};
 use crate::journal::{self, Journal, JournalError, Layout, Records};
 use crate::storage::place::is_vacant;
 use crate::storage::{Kind, RocksStorage};
-use conclave_consensus::agreement::byzantine;
-use conclave_consensus::agreement::engine::{Engine, JournalKey};
-use conclave_consensus::agreement::replica::{JournalWrite, WriteNumber};
-use conclave_consensus::common::table::StorageError;
-use conclave_consensus::execution::ledger::LedgerHandle;
 use conclave_crypto::digest::Digest;
+use conclave_engines::byzantine;
+use conclave_engines::engine::{Engine, JournalKey};
+use conclave_engines::replica::{JournalWrite, WriteNumber};
+use conclave_ledger::ledger::LedgerHandle;
+use conclave_protocol::table::StorageError;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

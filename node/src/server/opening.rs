@@ -5,10 +5,10 @@ use crate::http;
 use crate::machine::Machine;
 use crate::storage::{Kind, OpenError, RocksStorage};
 use crate::transport::Port;
-use conclave_consensus::common::message::LedgerTip;
-use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::executor::Executor;
-use conclave_consensus::execution::ledger;
+use conclave_ledger::executor::Executor;
+use conclave_ledger::ledger;
+use conclave_protocol::message::LedgerTip;
+use conclave_protocol::types::Sequence;
 use std::net::TcpListener;
 
 /// The UDP ports of one run. They are bound before anything else happens, so that a port in use leaves no file and no

@@ -31,12 +31,12 @@ use crate::transport::{
     TransportThread,
 };
 use conclave_archive::Flush;
-use conclave_consensus::agreement::engine::{DecodeContext, Effect, Engine};
-use conclave_consensus::clients::server::reads::Reads;
-use conclave_consensus::common::message::REQUEST_WINDOW;
-use conclave_consensus::execution::executor::Executor;
-use conclave_consensus::execution::ledger::LedgerHandle;
 use conclave_consensus::host::{BackgroundTask, ReplicaEvent};
+use conclave_consensus::server::reads::Reads;
+use conclave_engines::engine::{DecodeContext, Effect, Engine};
+use conclave_ledger::executor::Executor;
+use conclave_ledger::ledger::LedgerHandle;
+use conclave_protocol::message::REQUEST_WINDOW;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 

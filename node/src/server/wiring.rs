@@ -42,21 +42,21 @@ use crate::transport::{
     AbuseBudget, ClientEndpointHandle, ConnectionId, PeerCounters, PeerMeshHandle,
 };
 use conclave_config::date;
-use conclave_consensus::agreement::engine::{Effect, Engine, Input};
-use conclave_consensus::agreement::evidence::Accusation;
-use conclave_consensus::clients::server::browse_server::BrowseServer;
-use conclave_consensus::clients::server::past_server::PastServer;
-use conclave_consensus::common::engine_status::EngineStatus;
-use conclave_consensus::common::epoch_chain::{EpochChain, MemberKeys};
-use conclave_consensus::common::epoch_ends::EpochEnds;
-use conclave_consensus::common::table::StorageError;
-use conclave_consensus::common::types::{ReplicaId, Timestamp};
-use conclave_consensus::execution::executor::Executor;
-use conclave_consensus::execution::own_snapshot::OwnSnapshot;
 use conclave_consensus::host::{
     BackgroundHost, BackgroundTask, EvidenceKeeper, IngressHost, LedgerHost, LedgerNews,
     LedgerTask, Notices, ReplicaEvent, ReplicaHost, TransferHost,
 };
+use conclave_consensus::server::browse_server::BrowseServer;
+use conclave_consensus::server::past_server::PastServer;
+use conclave_engines::engine::{Effect, Engine, Input};
+use conclave_ledger::executor::Executor;
+use conclave_ledger::own_snapshot::OwnSnapshot;
+use conclave_protocol::engine_status::EngineStatus;
+use conclave_protocol::epoch_chain::{EpochChain, MemberKeys};
+use conclave_protocol::epoch_ends::EpochEnds;
+use conclave_protocol::evidence::Accusation;
+use conclave_protocol::table::StorageError;
+use conclave_protocol::types::{ReplicaId, Timestamp};
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
 use std::sync::atomic::{AtomicBool, AtomicU64};

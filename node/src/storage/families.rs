@@ -1,7 +1,7 @@
 //! Finds the column families of tables, some of which may not exist yet.
 
 use super::{FACTS, Kind};
-use conclave_consensus::common::table::{StorageError, Table};
+use conclave_protocol::table::{StorageError, Table};
 use rocksdb::{BoundColumnFamily, DBWithThreadMode, MultiThreaded};
 use std::sync::Arc;
 

@@ -10,8 +10,8 @@
 use super::families::{Database, table_handle};
 use super::reclaiming::file_bytes;
 use crate::planted::mistake;
-use conclave_consensus::common::table::Table;
-use conclave_consensus::execution::storage::{Write, WriteBatch};
+use conclave_ledger::storage::{Write, WriteBatch};
+use conclave_protocol::table::Table;
 use fastbloom::AtomicBloomFilter;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -145,11 +145,9 @@ impl Drop for KeyFilter {
 mod tests {
     use crate::planted::{assert_catches, killed};
     use crate::storage::{Kind, RocksStorage, SharedResources};
-    use conclave_consensus::common::table::Table;
-    use conclave_consensus::execution::storage::{
-        Durability, Storage as _, TableReader as _, WriteBatch,
-    };
     use conclave_crypto::Digest;
+    use conclave_ledger::storage::{Durability, Storage as _, TableReader as _, WriteBatch};
+    use conclave_protocol::table::Table;
     use std::ops::Range;
 
     /// A single row waits in memory, and many go to RocksDB at once. The longer values lie in blob files.

@@ -1,10 +1,10 @@
 //! Writes in memory over a storage that is only read. With them an offline command goes on where a start of the replica
 //! would, and leaves the files as they are. Their size is bounded by the journal from which they follow.
 
-use conclave_consensus::common::table::{StorageError, Table};
-use conclave_consensus::execution::storage::{
+use conclave_ledger::storage::{
     Durability, Entry, Snapshot, Storage, TableReader, Visitor, Write, WriteBatch,
 };
+use conclave_protocol::table::{StorageError, Table};
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::ops::{Bound, ControlFlow};
@@ -145,7 +145,7 @@ impl<S: Storage> TableReader for View<S> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_consensus::execution::memory_storage::MemoryStorage;
+    use conclave_ledger::memory_storage::MemoryStorage;
     use rand::rngs::StdRng;
     use rand::{RngExt as _, SeedableRng as _};
 

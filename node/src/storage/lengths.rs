@@ -2,7 +2,7 @@
 //! blocks may be months after the start, when a peer needs them.
 
 use super::RocksStorage;
-use conclave_consensus::common::table::StorageError;
+use conclave_protocol::table::StorageError;
 use std::fs;
 
 impl RocksStorage {

@@ -8,7 +8,7 @@
 //! | While the log is off, a sync is a flush. | The journals are truncated, and a crash takes acknowledged writes. |
 
 use crate::planted::mistake;
-use conclave_consensus::common::table::StorageError;
+use conclave_protocol::table::StorageError;
 use parking_lot::Mutex;
 
 /// The log is turned off after so many bytes without a sync, and on after less than half of that between two syncs.

@@ -9,8 +9,8 @@ use super::{
     CONSENTED_FORMAT, FACT_CLUSTER, FACT_FORMAT, FACT_KIND, FACTS, FORMAT, Kind, NEWEST_FORMAT,
     RocksStorage, SharedResources,
 };
-use conclave_consensus::common::table::{StorageError, Table};
 use conclave_crypto::digest::Digest;
+use conclave_protocol::table::{StorageError, Table};
 use rocksdb::Options;
 use rustix::process::{Flock, FlockType, fcntl_getlk};
 use std::path::{Path, PathBuf};

@@ -3,7 +3,7 @@
 use super::Kind;
 use crate::planted::mistake;
 use conclave_config::home::node_config::NodeConfig;
-use conclave_consensus::common::table::Table;
+use conclave_protocol::table::Table;
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamilyDescriptor, DBCompressionType,
     DBRecoveryMode, LogLevel, LruCacheOptions, Options, ReadOptions, WriteBufferManager,

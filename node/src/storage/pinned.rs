@@ -109,11 +109,9 @@ fn is_immutable(name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::super::{Kind, RocksStorage, SharedResources, table_handle};
-    use conclave_consensus::common::table::Table;
-    use conclave_consensus::execution::storage::{
-        Durability, Storage as _, TableReader as _, WriteBatch,
-    };
     use conclave_crypto::Digest;
+    use conclave_ledger::storage::{Durability, Storage as _, TableReader as _, WriteBatch};
+    use conclave_protocol::table::Table;
 
     const TABLES: [Table; 2] = [Table::Store, Table::Bodies];
 

@@ -3,9 +3,9 @@
 use super::families::Database;
 use super::options::{self, OpenMode};
 use super::{Kind, OpenError, RocksStorage, SharedResources};
-use conclave_consensus::common::table::Table;
-use conclave_consensus::execution::storage::{TableReader as _, WriteBatch};
 use conclave_crypto::Digest;
+use conclave_ledger::storage::{TableReader as _, WriteBatch};
+use conclave_protocol::table::Table;
 use rocksdb::ColumnFamilyDescriptor;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};

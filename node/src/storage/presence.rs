@@ -6,7 +6,7 @@
 
 use super::place::{CURRENT, LOG_FILE};
 use super::{Kind, RocksStorage};
-use conclave_consensus::common::table::StorageError;
+use conclave_protocol::table::StorageError;
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::ErrorKind;
@@ -76,8 +76,8 @@ impl RocksStorage {
 mod tests {
     use super::*;
     use crate::storage::SharedResources;
-    use conclave_consensus::common::table::Table;
-    use conclave_consensus::execution::storage::{Durability, Storage as _, WriteBatch};
+    use conclave_ledger::storage::{Durability, Storage as _, WriteBatch};
+    use conclave_protocol::table::Table;
 
     fn ledger(path: &Path) -> RocksStorage {
         let (cluster, resources) = (conclave_crypto::Digest::ZERO, SharedResources::default());

@@ -4,7 +4,7 @@
 //! written in the order of their heights, so no compaction would ever pass the pruned ones.
 
 use super::families::{Database, table_handle};
-use conclave_consensus::common::table::Table;
+use conclave_protocol::table::Table;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::thread::{self, JoinHandle};

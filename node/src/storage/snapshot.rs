@@ -2,8 +2,8 @@
 
 use super::families::{Database, existing_handle};
 use super::visit_entries;
-use conclave_consensus::common::table::{StorageError, Table};
-use conclave_consensus::execution::storage::{TableReader, Visitor};
+use conclave_ledger::storage::{TableReader, Visitor};
+use conclave_protocol::table::{StorageError, Table};
 use std::sync::Arc;
 
 /// Keys that are looked up together. Each value pins a block of the cache until it is copied.

@@ -5,8 +5,8 @@
 //! RocksDB once. The writes that wait are lost with the machine's power, and with the process as well. The journal has
 //! every batch that the ledger has not synced, so they are made again in both cases.
 
-use conclave_consensus::common::table::Table;
-use conclave_consensus::execution::storage::{Durability, Write, WriteBatch};
+use conclave_ledger::storage::{Durability, Write, WriteBatch};
+use conclave_protocol::table::Table;
 use std::collections::BTreeMap;
 
 /// A batch of more bytes goes to RocksDB at once.

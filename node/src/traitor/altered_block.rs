@@ -1,10 +1,8 @@
 //! An administrator who edits a block on the disk of a stopped replica.
 
 use conclave_config::home::node_config::NodeHome;
-use conclave_consensus::common::table::Table;
-use conclave_consensus::execution::storage::{
-    Durability, Storage as _, TableReader as _, WriteBatch,
-};
+use conclave_ledger::storage::{Durability, Storage as _, TableReader as _, WriteBatch};
+use conclave_protocol::table::Table;
 use std::error::Error;
 
 use crate::storage::{Kind, RocksStorage, SharedResources};

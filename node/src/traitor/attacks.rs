@@ -2,18 +2,18 @@
 //! a traitor is "the primary" in each of its turns.
 
 use super::{Honest, TraitorMessage, Verdict, invented};
-use conclave_consensus::agreement::byzantine::message::Shared;
-use conclave_consensus::agreement::statements::certificate::{Statement, Vote};
-use conclave_consensus::common::engine_status::EngineStatus;
-use conclave_consensus::common::kind;
-use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::common::message::{
-    Batch, Checkpoint, CheckpointVote, Request, RequestBody, SignedRequest,
-};
-use conclave_consensus::common::types::{ReplicaId, RequestNumber, Sequence, SessionId, View};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::signature::Signed;
+use conclave_engines::byzantine::message::Shared;
+use conclave_protocol::engine_status::EngineStatus;
+use conclave_protocol::kind;
+use conclave_protocol::membership::Genesis;
+use conclave_protocol::message::{
+    Batch, Checkpoint, CheckpointVote, Request, RequestBody, SignedRequest,
+};
+use conclave_protocol::statements::certificate::{Statement, Vote};
+use conclave_protocol::types::{ReplicaId, RequestNumber, Sequence, SessionId, View};
 use std::iter::once;
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! The means of [`Attack::FalseEvents`](super::Attack::FalseEvents): reports of feeds that are well formed and false.
 
-use conclave_consensus::clients::frames::feed_wire::{Change, Report};
-use conclave_consensus::common::kv::call::{Entry, EventKind};
+use conclave_protocol::frames::feed_wire::{Change, Report};
+use conclave_protocol::kv::call::{Entry, EventKind};
 
 /// Of every four revisions, omits one, forges the values of the next, and invents deletes in place of the third's events.
 /// The fourth is true, so that it may get a second vote while those before it have only one.

@@ -3,12 +3,12 @@
 
 use super::AttackContext;
 use crate::server::{Recovered, Recovery};
-use conclave_consensus::agreement::byzantine::message::Shared;
-use conclave_consensus::agreement::engine::Engine;
-use conclave_consensus::agreement::statements::certificate::{Statement, Vote};
-use conclave_consensus::common::engine_status::EngineStatus;
-use conclave_consensus::common::message::{Batch, SignedRequest};
 use conclave_crypto::digest::Digest;
+use conclave_engines::byzantine::message::Shared;
+use conclave_engines::engine::Engine;
+use conclave_protocol::engine_status::EngineStatus;
+use conclave_protocol::message::{Batch, SignedRequest};
+use conclave_protocol::statements::certificate::{Statement, Vote};
 use std::sync::Arc;
 
 /// The honest half of a traitor: an engine that tolerates lies.

@@ -4,24 +4,24 @@
 //! safe. Raft has no defence against that, since it assumes that no replica lies.
 
 use crate::server::{EngineStart, LostJournal, Recovered, Recovery};
-use conclave_consensus::agreement::candidacy::{Candidacy, TransferRefusal};
-use conclave_consensus::agreement::engine::{
+use conclave_crypto::versions::Capability;
+use conclave_engines::engine::{
     DecodeContext, Effect, Engine, HeaderLookup, Input, Record, Reject, SlotStep, ViewStep,
 };
-use conclave_consensus::agreement::links::Links;
-use conclave_consensus::agreement::lost_journals::{EchoOrder, EchoRefusal, EchoState};
-use conclave_consensus::agreement::raft::message::Message;
-use conclave_consensus::agreement::raft::{BASE_EPOCH, Raft, RaftConfig};
-use conclave_consensus::common::configuration::Configuration;
-use conclave_consensus::common::decision::Committed;
-use conclave_consensus::common::engine_status::EngineStatus;
-use conclave_consensus::common::in_flight::Payload;
-use conclave_consensus::common::membership::{Member, Membership};
-use conclave_consensus::common::message::EpochEnd;
-use conclave_consensus::common::types::{ClientId, Epoch, ReplicaId, Sequence, SessionId};
-use conclave_consensus::common::version::Consent;
-use conclave_consensus::common::wire;
-use conclave_crypto::versions::Capability;
+use conclave_engines::links::Links;
+use conclave_engines::lost_journals::{EchoOrder, EchoRefusal, EchoState};
+use conclave_engines::raft::message::Message;
+use conclave_engines::raft::{BASE_EPOCH, Raft, RaftConfig};
+use conclave_protocol::candidacy::{Candidacy, TransferRefusal};
+use conclave_protocol::configuration::Configuration;
+use conclave_protocol::decision::Committed;
+use conclave_protocol::engine_status::EngineStatus;
+use conclave_protocol::in_flight::Payload;
+use conclave_protocol::membership::{Member, Membership};
+use conclave_protocol::message::EpochEnd;
+use conclave_protocol::types::{ClientId, Epoch, ReplicaId, Sequence, SessionId};
+use conclave_protocol::version::Consent;
+use conclave_protocol::wire;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;

@@ -6,9 +6,9 @@
 //! deceives nobody, and the other replicas go on without it.
 
 use super::Honest;
-use conclave_consensus::agreement::engine::{After, Effect, Input};
-use conclave_consensus::common::decision::Committed;
-use conclave_consensus::common::types::Sequence;
+use conclave_engines::engine::{After, Effect, Input};
+use conclave_protocol::decision::Committed;
+use conclave_protocol::types::Sequence;
 use std::sync::Arc;
 
 /// The state of the lie.

@@ -23,25 +23,25 @@ use self::lone_primary::LonePrimary;
 use self::stale_ledger::StaleLedger;
 use crate::runtime::feeds::TAMPER;
 use crate::server::{EngineStart, LostJournal, Recovered, Recovery};
-use conclave_consensus::agreement::byzantine::rejoin_marker;
-use conclave_consensus::agreement::candidacy::{Candidacy, TransferRefusal};
-use conclave_consensus::agreement::engine::{
+use conclave_crypto::digest::Digest;
+use conclave_crypto::versions::Capability;
+use conclave_engines::byzantine::rejoin_marker;
+use conclave_engines::engine::{
     After, DecodeContext, Effect, Engine, HeaderLookup, Input, Record, Reject, SlotStep, To,
     ViewStep,
 };
-use conclave_consensus::agreement::links::Links;
-use conclave_consensus::agreement::lost_journals::{EchoOrder, EchoRefusal, EchoState};
-use conclave_consensus::agreement::pbft::Pbft;
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::common::decision::Committed;
-use conclave_consensus::common::engine_status::EngineStatus;
-use conclave_consensus::common::in_flight::Payload;
-use conclave_consensus::common::membership::{Member, Membership};
-use conclave_consensus::common::message::EpochEnd;
-use conclave_consensus::common::types::{ClientId, ReplicaId, Sequence, SessionId};
-use conclave_consensus::common::version::Consent;
-use conclave_crypto::digest::Digest;
-use conclave_crypto::versions::Capability;
+use conclave_engines::links::Links;
+use conclave_engines::lost_journals::{EchoOrder, EchoRefusal, EchoState};
+use conclave_engines::pbft::Pbft;
+use conclave_engines::pbft::message::Message;
+use conclave_protocol::candidacy::{Candidacy, TransferRefusal};
+use conclave_protocol::decision::Committed;
+use conclave_protocol::engine_status::EngineStatus;
+use conclave_protocol::in_flight::Payload;
+use conclave_protocol::membership::{Member, Membership};
+use conclave_protocol::message::EpochEnd;
+use conclave_protocol::types::{ClientId, ReplicaId, Sequence, SessionId};
+use conclave_protocol::version::Consent;
 use std::collections::{BTreeSet, VecDeque};
 use std::fmt;
 use std::path::PathBuf;

@@ -2,17 +2,17 @@
 
 use super::{AttackContext, Honest};
 use crate::server::{Recovered, Recovery};
-use conclave_consensus::agreement::byzantine::EngineConfig;
-use conclave_consensus::agreement::pbft::Pbft;
-use conclave_consensus::agreement::pbft::message::{Message, PrePrepare};
-use conclave_consensus::agreement::statements::certificate::{Statement, Vote};
-use conclave_consensus::agreement::statements::view_change::{Sealed, ViewChange};
-use conclave_consensus::common::engine_status::EngineStatus;
-use conclave_consensus::common::kind;
-use conclave_consensus::common::message::{Batch, SignedRequest};
-use conclave_consensus::common::types::{Sequence, View};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
+use conclave_engines::byzantine::EngineConfig;
+use conclave_engines::pbft::Pbft;
+use conclave_engines::pbft::message::{Message, PrePrepare};
+use conclave_protocol::engine_status::EngineStatus;
+use conclave_protocol::kind;
+use conclave_protocol::message::{Batch, SignedRequest};
+use conclave_protocol::statements::certificate::{Statement, Vote};
+use conclave_protocol::statements::view_change::{Sealed, ViewChange};
+use conclave_protocol::types::{Sequence, View};
 use std::sync::Arc;
 
 impl Honest for Pbft {

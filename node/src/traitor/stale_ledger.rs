@@ -1,7 +1,7 @@
 //! The means of [`Attack::StaleReads`](super::Attack::StaleReads): a ledger that is kept at an old state.
 
-use conclave_consensus::agreement::engine::Effect;
-use conclave_consensus::common::types::Sequence;
+use conclave_engines::engine::Effect;
+use conclave_protocol::types::Sequence;
 
 /// The effects that would move the ledger on. They are few, since the honest half hands over no more batches while the
 /// ledger executes none.

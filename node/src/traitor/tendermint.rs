@@ -2,16 +2,14 @@
 
 use super::{AttackContext, Honest};
 use crate::server::{Recovered, Recovery};
-use conclave_consensus::agreement::byzantine::EngineConfig;
-use conclave_consensus::agreement::statements::certificate::{Statement, Vote};
-use conclave_consensus::agreement::tendermint::Tendermint;
-use conclave_consensus::agreement::tendermint::message::{
-    Message, PRECOMMIT, PREVOTE, Precommit, Proposal,
-};
-use conclave_consensus::common::engine_status::EngineStatus;
-use conclave_consensus::common::message::{Batch, SignedRequest};
-use conclave_consensus::common::types::{Sequence, View};
 use conclave_crypto::digest::Digest;
+use conclave_engines::byzantine::EngineConfig;
+use conclave_engines::tendermint::Tendermint;
+use conclave_engines::tendermint::message::{Message, PRECOMMIT, PREVOTE, Precommit, Proposal};
+use conclave_protocol::engine_status::EngineStatus;
+use conclave_protocol::message::{Batch, SignedRequest};
+use conclave_protocol::statements::certificate::{Statement, Vote};
+use conclave_protocol::types::{Sequence, View};
 use std::sync::Arc;
 
 impl Honest for Tendermint {

@@ -7,9 +7,9 @@ use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use conclave_consensus::common::types::ReplicaId;
 use conclave_consensus::host::{Debts, Offence};
 use conclave_crypto::PublicKey;
+use conclave_protocol::types::ReplicaId;
 
 use super::counters::Count;
 use super::limits::Throttle;

@@ -21,7 +21,7 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use conclave_consensus::common::allowance::Allowance;
+use conclave_protocol::allowance::Allowance;
 use tokio::sync::Notify;
 
 use super::counters::Refusals;

@@ -20,10 +20,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use bytes::Bytes;
-use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::framing::{CloseCode, Hello, Role};
 use conclave_crypto::versions::{Capability, Version, WireProtocol};
 use conclave_crypto::{Digest, PublicKey, SecretKey, tls};
+use conclave_protocol::types::ReplicaId;
 use tokio::sync::Semaphore;
 
 use super::admission::Gate;

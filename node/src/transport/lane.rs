@@ -13,8 +13,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::{Bytes, BytesMut};
-use conclave_consensus::common::in_flight::{Transmission, Unacknowledged};
 use conclave_crypto::framing::{FRAME_HEADER, frame_header};
+use conclave_protocol::in_flight::{Transmission, Unacknowledged};
 use quinn::{SendStream, WriteError};
 use tokio::sync::Notify;
 

@@ -4,10 +4,10 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use conclave_consensus::common::allowance::Allowance;
-use conclave_consensus::common::configuration::{Configuration, GOVERNANCE_BYTES_MAX};
 use conclave_crypto::transport_limits::TransportLimits;
 use conclave_crypto::{SecretKey, digest};
+use conclave_protocol::allowance::Allowance;
+use conclave_protocol::configuration::{Configuration, GOVERNANCE_BYTES_MAX};
 use quinn::EndpointConfig;
 use quinn::crypto::{CryptoError, HmacKey};
 use quinn_proto::HashedConnectionIdGenerator;

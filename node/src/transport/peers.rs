@@ -32,15 +32,15 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use conclave_config::dial::Resolver;
-use conclave_consensus::agreement::candidacy::Candidacy;
-use conclave_consensus::agreement::engine::{Engine, To};
-use conclave_consensus::agreement::links::Links;
-use conclave_consensus::clients::frames::client_wire::Transfer;
-use conclave_consensus::common::in_flight::{InFlight, Payload};
-use conclave_consensus::common::types::{ReplicaId, Timestamp};
 use conclave_crypto::framing::{CloseCode, Hello, Role};
 use conclave_crypto::versions::{Capability, Version, WireProtocol};
 use conclave_crypto::{Digest, PublicKey, SecretKey, tls};
+use conclave_engines::engine::{Engine, To};
+use conclave_engines::links::Links;
+use conclave_protocol::candidacy::Candidacy;
+use conclave_protocol::frames::client_wire::Transfer;
+use conclave_protocol::in_flight::{InFlight, Payload};
+use conclave_protocol::types::{ReplicaId, Timestamp};
 use dialling::Dialling;
 use tokio::sync::watch;
 

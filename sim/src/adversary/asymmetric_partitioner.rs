@@ -7,8 +7,8 @@
 //! that is a fault of the plan, [`crate::plan::Fault::Partition`].
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::common::types::ReplicaId;
+use conclave_engines::pbft::message::Message;
+use conclave_protocol::types::ReplicaId;
 
 pub(super) fn attack() -> Attack {
     Attack {

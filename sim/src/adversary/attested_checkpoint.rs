@@ -5,11 +5,11 @@
 //! Stopped by: an attestation and a CHECKPOINT are signed as different types, so that neither verifies as the other.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::clients::frames::client_wire::NodeFrame;
-use conclave_consensus::common::message::{Checkpoint, CheckpointCertificate, CheckpointVote};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::{Signature, Signed};
+use conclave_engines::pbft::message::Message;
+use conclave_protocol::frames::client_wire::NodeFrame;
+use conclave_protocol::message::{Checkpoint, CheckpointCertificate, CheckpointVote};
 use std::sync::Arc;
 
 pub(super) fn attack() -> Attack {

@@ -7,10 +7,10 @@
 
 use super::hostile::{ClientContext, Hostile};
 use super::{Attack, Make};
-use conclave_consensus::clients::frames::client_wire::{ClientFrame, NodeFrame};
-use conclave_consensus::common::message::{RequestBody, SignedRequest};
-use conclave_consensus::common::quorum::Faults;
-use conclave_consensus::common::types::ReplicaId;
+use conclave_protocol::frames::client_wire::{ClientFrame, NodeFrame};
+use conclave_protocol::message::{RequestBody, SignedRequest};
+use conclave_protocol::quorum::Faults;
+use conclave_protocol::types::ReplicaId;
 
 pub(super) fn attack() -> Attack {
     Attack {

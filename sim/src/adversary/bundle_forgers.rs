@@ -10,15 +10,15 @@ use super::forge::{garbage, request_of};
 use super::hostile::open;
 use super::{Adversary, Attack, ClientContext, Hostile, Make, TraitorContext, Verdict};
 use crate::random::Random;
-use conclave_consensus::agreement::pbft::message::{Message, PrePrepare};
-use conclave_consensus::clients::frames::client_wire::{ClientFrame, NodeFrame};
-use conclave_consensus::common::bundle::Salts;
-use conclave_consensus::common::kind;
-use conclave_consensus::common::message::{Batch, Request, SignedRequest};
-use conclave_consensus::common::types::{Epoch, ReplicaId};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::merkle::Salt;
+use conclave_engines::pbft::message::{Message, PrePrepare};
+use conclave_protocol::bundle::Salts;
+use conclave_protocol::frames::client_wire::{ClientFrame, NodeFrame};
+use conclave_protocol::kind;
+use conclave_protocol::message::{Batch, Request, SignedRequest};
+use conclave_protocol::types::{Epoch, ReplicaId};
 use std::sync::Arc;
 
 /// The forging client's requests in all: few enough that a run ends in time.
@@ -158,10 +158,10 @@ impl Adversary for ForgingReplica {
 mod tests {
     use super::*;
     use crate::keys;
-    use conclave_consensus::agreement::verifier::Verifier;
-    use conclave_consensus::common::message::RequestBody;
-    use conclave_consensus::common::types::{RequestNumber, SessionId};
     use conclave_crypto::simulation::take_verifications;
+    use conclave_engines::verifier::Verifier;
+    use conclave_protocol::message::RequestBody;
+    use conclave_protocol::types::{RequestNumber, SessionId};
 
     fn full_bundle() -> Vec<SignedRequest> {
         let key = keys::client(0);

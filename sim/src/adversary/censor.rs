@@ -6,9 +6,9 @@
 //! the view changes, and the next primary serves the client.
 
 use super::{Adversary, Attack, Make, TraitorContext};
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::clients::frames::client_wire::ClientFrame;
-use conclave_consensus::common::types::{ClientId, ReplicaId};
+use conclave_engines::pbft::message::Message;
+use conclave_protocol::frames::client_wire::ClientFrame;
+use conclave_protocol::types::{ClientId, ReplicaId};
 
 pub(super) fn attack() -> Attack {
     Attack {

@@ -9,13 +9,13 @@
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
 use crate::node::ExecutionCost;
-use conclave_consensus::agreement::pbft::message::{Message, PrePrepare};
-use conclave_consensus::agreement::statements::view_change::NewView;
-use conclave_consensus::common::kind;
-use conclave_consensus::common::message::{Batch, Change, Rejoin};
-use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, View};
 use conclave_crypto::digest::{Digest, digest};
 use conclave_crypto::signature::Signed;
+use conclave_engines::pbft::message::{Message, PrePrepare};
+use conclave_protocol::kind;
+use conclave_protocol::message::{Batch, Change, Rejoin};
+use conclave_protocol::statements::view_change::NewView;
+use conclave_protocol::types::{Epoch, ReplicaId, Sequence, View};
 use std::sync::Arc;
 
 /// Its name: a plan leaves a long interval between the Rejoins of one replica where it takes part.

@@ -6,10 +6,10 @@
 //! signature of a certificate is checked; two votes for one height are evidence.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::common::message::{Checkpoint, CheckpointCertificate, CheckpointVote};
-use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::digest::{Digest, digest};
+use conclave_engines::pbft::message::Message;
+use conclave_protocol::message::{Checkpoint, CheckpointCertificate, CheckpointVote};
+use conclave_protocol::types::ReplicaId;
 use std::sync::Arc;
 
 #[derive(Clone, Copy)]

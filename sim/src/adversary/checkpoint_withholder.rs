@@ -5,8 +5,8 @@
 //! Stopped by: any quorum makes a checkpoint stable (OSDI'99 §4.3), and the correct replicas are one.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::common::types::ReplicaId;
+use conclave_engines::pbft::message::Message;
+use conclave_protocol::types::ReplicaId;
 
 pub(super) fn attack() -> Attack {
     Attack {

@@ -7,11 +7,11 @@
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict, against};
 use crate::random::Random;
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::agreement::tendermint;
-use conclave_consensus::clients::frames::client_wire::{ClientFrame, NodeFrame};
-use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::state_sync::TransferMessage;
+use conclave_engines::pbft::message::Message;
+use conclave_engines::tendermint;
+use conclave_ledger::state_sync::TransferMessage;
+use conclave_protocol::frames::client_wire::{ClientFrame, NodeFrame};
+use conclave_protocol::types::ReplicaId;
 
 /// The name of this attack, which does not play itself.
 const NAME: &str = "colluders";

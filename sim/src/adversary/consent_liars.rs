@@ -6,8 +6,8 @@
 //! set to the primary.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::common::types::ReplicaId;
+use conclave_engines::pbft::message::Message;
+use conclave_protocol::types::ReplicaId;
 
 pub(super) fn attacks() -> [Attack; 2] {
     [

@@ -6,8 +6,8 @@
 //! (OSDI'99 §4.4).
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::common::types::{ReplicaId, Sequence};
+use conclave_engines::pbft::message::Message;
+use conclave_protocol::types::{ReplicaId, Sequence};
 
 /// The slot in which it dies.
 const SLOT: Sequence = Sequence(2);
@@ -86,7 +86,7 @@ impl Adversary for Dying {
         &mut self,
         _: &mut TraitorContext<'_>,
         _: u16,
-        _: Option<&conclave_consensus::clients::frames::client_wire::ClientFrame>,
+        _: Option<&conclave_protocol::frames::client_wire::ClientFrame>,
     ) -> bool {
         !self.dead
     }
@@ -95,8 +95,8 @@ impl Adversary for Dying {
         &mut self,
         _: &mut TraitorContext<'_>,
         _: u16,
-        _: &conclave_consensus::clients::frames::client_wire::NodeFrame,
-    ) -> Verdict<conclave_consensus::clients::frames::client_wire::NodeFrame> {
+        _: &conclave_protocol::frames::client_wire::NodeFrame,
+    ) -> Verdict<conclave_protocol::frames::client_wire::NodeFrame> {
         if self.dead { Verdict::Drop } else { Verdict::Pass }
     }
 }

@@ -6,14 +6,14 @@
 //! that they name; a Rejoin is signed for one epoch, by the replica that asks, and void in any other.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::clients::frames::client_wire::NodeFrame;
-use conclave_consensus::common::message::{
-    Batch, BlockHeader, Checkpoint, CheckpointCertificate, CheckpointVote, EpochEnd, Rejoin,
-};
-use conclave_consensus::common::types::{Epoch, ReplicaId};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
+use conclave_engines::pbft::message::Message;
+use conclave_protocol::frames::client_wire::NodeFrame;
+use conclave_protocol::message::{
+    Batch, BlockHeader, Checkpoint, CheckpointCertificate, CheckpointVote, EpochEnd, Rejoin,
+};
+use conclave_protocol::types::{Epoch, ReplicaId};
 use std::sync::Arc;
 
 /// Rejoins of others kept.

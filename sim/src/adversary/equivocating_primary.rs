@@ -6,10 +6,10 @@
 //! prepares, the request timers run out, and the next view's primary is another.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::agreement::pbft::message::{Message, PrePrepare};
-use conclave_consensus::common::kind;
-use conclave_consensus::common::message::Batch;
-use conclave_consensus::common::types::ReplicaId;
+use conclave_engines::pbft::message::{Message, PrePrepare};
+use conclave_protocol::kind;
+use conclave_protocol::message::Batch;
+use conclave_protocol::types::ReplicaId;
 use std::sync::Arc;
 
 pub(super) fn attack() -> Attack {

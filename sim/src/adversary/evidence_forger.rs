@@ -7,16 +7,16 @@
 //! accuses a replica because of a third one's message only if the signatures in it prove the fault.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::agreement::byzantine::message::Decided;
-use conclave_consensus::agreement::pbft::message::{Message, OwnVotes, PrePrepare};
-use conclave_consensus::agreement::statements::certificate::{CommitCertificate, Statement, Vote};
-use conclave_consensus::agreement::statements::prepared::PreparedCertificate;
-use conclave_consensus::agreement::statements::view_change::{Sealed, ViewChange};
-use conclave_consensus::common::kind;
-use conclave_consensus::common::message::Batch;
-use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
+use conclave_engines::byzantine::message::Decided;
+use conclave_engines::pbft::message::{Message, OwnVotes, PrePrepare};
+use conclave_protocol::kind;
+use conclave_protocol::message::Batch;
+use conclave_protocol::statements::certificate::{CommitCertificate, Statement, Vote};
+use conclave_protocol::statements::prepared::PreparedCertificate;
+use conclave_protocol::statements::view_change::{Sealed, ViewChange};
+use conclave_protocol::types::ReplicaId;
 use std::sync::Arc;
 
 /// True votes that it keeps.

@@ -4,7 +4,7 @@
 //! Stopped by: a SUSPECT only shortens the wait for arriving bytes, and not at all once the batches of f+1 peers have been slow.
 
 use super::{Adversary, Attack, Make, TraitorContext};
-use conclave_consensus::agreement::pbft::message::Message;
+use conclave_engines::pbft::message::Message;
 
 /// The time between its SUSPECTs, milliseconds.
 const PAUSE_MS: u64 = 250;

@@ -6,8 +6,8 @@
 
 use super::{Adversary, Attack, Make};
 use crate::random::Random;
-use conclave_consensus::clients::frames::feed_wire::{Change, Report, start_of};
-use conclave_consensus::common::kv::call::{Entry, Event, EventKind, Revision};
+use conclave_protocol::frames::feed_wire::{Change, Report, start_of};
+use conclave_protocol::kv::call::{Entry, Event, EventKind, Revision};
 
 pub(super) fn attacks() -> Vec<Attack> {
     vec![

@@ -6,11 +6,11 @@
 //! accepted Rejoins of one replica are an interval apart in ledger time.
 
 use super::{Adversary, Attack, Make, TraitorContext};
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::common::message::Rejoin;
-use conclave_consensus::common::types::{Sequence, View};
-use conclave_consensus::state_sync::TransferMessage;
 use conclave_crypto::digest::Digest;
+use conclave_engines::pbft::message::Message;
+use conclave_ledger::state_sync::TransferMessage;
+use conclave_protocol::message::Rejoin;
+use conclave_protocol::types::{Sequence, View};
 
 pub(super) fn attack() -> Attack {
     Attack {

@@ -2,20 +2,16 @@
 
 use super::TraitorContext;
 use crate::random::Random;
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::agreement::statements::certificate::{Statement, Vote};
-use conclave_consensus::agreement::statements::prepared::PreparedCertificate;
-use conclave_consensus::agreement::statements::view_change::{NewView, Sealed, ViewChange};
-use conclave_consensus::common::kv::Transaction;
-use conclave_consensus::common::message::{
-    CheckpointCertificate, Request, RequestBody, SignedRequest,
-};
-use conclave_consensus::common::types::{
-    Epoch, ReplicaId, RequestNumber, Sequence, SessionId, View,
-};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::signature::{Signature, Signed};
+use conclave_engines::pbft::message::Message;
+use conclave_protocol::kv::Transaction;
+use conclave_protocol::message::{CheckpointCertificate, Request, RequestBody, SignedRequest};
+use conclave_protocol::statements::certificate::{Statement, Vote};
+use conclave_protocol::statements::prepared::PreparedCertificate;
+use conclave_protocol::statements::view_change::{NewView, Sealed, ViewChange};
+use conclave_protocol::types::{Epoch, ReplicaId, RequestNumber, Sequence, SessionId, View};
 use std::sync::Arc;
 
 /// Signs a PRE-PREPARE, PREPARE or COMMIT.

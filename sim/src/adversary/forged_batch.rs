@@ -8,11 +8,11 @@
 
 use super::forge::request_of;
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::agreement::pbft::message::{Message, PrePrepare};
-use conclave_consensus::agreement::statements::certificate::Statement;
-use conclave_consensus::common::kind;
-use conclave_consensus::common::message::Batch;
-use conclave_consensus::common::types::{ReplicaId, Sequence, View};
+use conclave_engines::pbft::message::{Message, PrePrepare};
+use conclave_protocol::kind;
+use conclave_protocol::message::Batch;
+use conclave_protocol::statements::certificate::Statement;
+use conclave_protocol::types::{ReplicaId, Sequence, View};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

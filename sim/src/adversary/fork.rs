@@ -6,11 +6,11 @@
 //! it, and the checkers have to report it; so this is no attack of [`super::all`].
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::agreement::pbft::message::{Message, PrePrepare};
-use conclave_consensus::agreement::statements::certificate::Statement;
-use conclave_consensus::common::kind;
-use conclave_consensus::common::message::Batch;
-use conclave_consensus::common::types::{ReplicaId, Timestamp};
+use conclave_engines::pbft::message::{Message, PrePrepare};
+use conclave_protocol::kind;
+use conclave_protocol::message::Batch;
+use conclave_protocol::statements::certificate::Statement;
+use conclave_protocol::types::{ReplicaId, Timestamp};
 use std::sync::Arc;
 
 /// The replica that leads the fork.

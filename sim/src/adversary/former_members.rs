@@ -7,17 +7,17 @@
 //! that knows of their removal.
 
 use crate::keys;
-use conclave_consensus::clients::receipt::Receipt;
-use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::common::message::{
-    Attestation, BlockHeader, BlockReplies, ResultEntry, result_leaf,
-};
-use conclave_consensus::common::outcome::{Outcome, Refusal};
-use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, Timestamp};
-use conclave_consensus::common::wire;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::merkle::MerkleTree;
 use conclave_crypto::signature::{Signature, Signed};
+use conclave_protocol::membership::Genesis;
+use conclave_protocol::message::{
+    Attestation, BlockHeader, BlockReplies, ResultEntry, result_leaf,
+};
+use conclave_protocol::outcome::{Outcome, Refusal};
+use conclave_protocol::receipt::Receipt;
+use conclave_protocol::types::{Epoch, ReplicaId, Sequence, Timestamp};
+use conclave_protocol::wire;
 
 /// The replies by which these members of the genesis refuse a request in a first block that never was.
 #[must_use]

@@ -7,9 +7,9 @@
 //! sent before. A polka of an earlier round gives the valid value and never a lock.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict, forge};
-use conclave_consensus::agreement::tendermint::message::{Message, PRECOMMIT, PREVOTE, Precommit};
-use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::common::wire;
+use conclave_engines::tendermint::message::{Message, PRECOMMIT, PREVOTE, Precommit};
+use conclave_protocol::types::ReplicaId;
+use conclave_protocol::wire;
 use std::sync::Arc;
 
 pub(super) fn attack() -> Attack {

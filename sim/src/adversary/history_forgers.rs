@@ -6,15 +6,15 @@
 //! present voters name it too. A receipt that they forge inside their epoch does pass, with a warning.
 
 use crate::keys;
-use conclave_consensus::common::epoch_chain::EpochLink;
-use conclave_consensus::common::membership::Member;
-use conclave_consensus::common::message::{
-    Attestation, BlockHeader, Checkpoint, CheckpointCertificate, CheckpointVote,
-};
-use conclave_consensus::common::transfer_target::TransferTarget;
-use conclave_consensus::common::types::Timestamp;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::{Signature, Signed};
+use conclave_protocol::epoch_chain::EpochLink;
+use conclave_protocol::membership::Member;
+use conclave_protocol::message::{
+    Attestation, BlockHeader, Checkpoint, CheckpointCertificate, CheckpointVote,
+};
+use conclave_protocol::transfer_target::TransferTarget;
+use conclave_protocol::types::Timestamp;
 
 /// A block with other results, which fits wherever the true one does.
 #[must_use]

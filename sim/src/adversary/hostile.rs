@@ -11,14 +11,14 @@ use super::{Attack, Make};
 use crate::fabric::Fabric;
 use crate::keys;
 use crate::random::Random;
-use conclave_consensus::clients::frames::client_wire::{ClientFrame, NodeFrame};
-use conclave_consensus::common::kv::Transaction;
-use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::common::message::{Request, RequestBody, SignedRequest};
-use conclave_consensus::common::types::{ClientId, ReplicaId, RequestNumber, SessionId};
-use conclave_consensus::common::wire;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
+use conclave_protocol::frames::client_wire::{ClientFrame, NodeFrame};
+use conclave_protocol::kv::Transaction;
+use conclave_protocol::membership::Genesis;
+use conclave_protocol::message::{Request, RequestBody, SignedRequest};
+use conclave_protocol::types::{ClientId, ReplicaId, RequestNumber, SessionId};
+use conclave_protocol::wire;
 use std::sync::Arc;
 
 /// A client that does as it likes.

@@ -9,9 +9,9 @@
 
 use super::hostile::{ClientContext, Hostile};
 use super::{Attack, Make};
-use conclave_consensus::clients::frames::client_wire::{ClientFrame, NodeFrame};
-use conclave_consensus::common::message::{RequestBody, SignedRequest};
-use conclave_consensus::common::types::{ReplicaId, RequestNumber, SessionId};
+use conclave_protocol::frames::client_wire::{ClientFrame, NodeFrame};
+use conclave_protocol::message::{RequestBody, SignedRequest};
+use conclave_protocol::types::{ReplicaId, RequestNumber, SessionId};
 
 /// Requests kept to be sent again.
 const KEPT_MAX: usize = 64;
@@ -159,8 +159,7 @@ impl Hostile for Bursting {
                 session: SessionId(1),
                 number: RequestNumber(self.number),
                 acknowledged: RequestNumber(self.number.saturating_sub(64)),
-                operations: conclave_consensus::common::kv::Transaction::put("burst", b"x")
-                    .encode(),
+                operations: conclave_protocol::kv::Transaction::put("burst", b"x").encode(),
             };
             let request = context.request(context.key.public(), body);
             to_all(context, &request, false);

@@ -7,11 +7,11 @@
 
 use super::hostile::{ClientContext, Hostile};
 use super::{Attack, Make};
-use conclave_consensus::clients::frames::client_wire::{ClientFrame, NodeFrame};
-use conclave_consensus::common::message::RequestBody;
-use conclave_consensus::common::state_trie;
-use conclave_consensus::common::table::Table;
-use conclave_consensus::common::types::ReplicaId;
+use conclave_protocol::frames::client_wire::{ClientFrame, NodeFrame};
+use conclave_protocol::message::RequestBody;
+use conclave_protocol::state_trie;
+use conclave_protocol::table::Table;
+use conclave_protocol::types::ReplicaId;
 
 /// Candidates per tick.
 const TRIES: u64 = 256;

@@ -7,16 +7,14 @@
 //! request timers remove a primary that withholds them.
 
 use super::{Adversary, Attack, Make, TraitorContext};
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::common::kv::call::{
-    Call, LeaseCall, LeaseId, LeaseResponse, Reply, Response,
-};
-use conclave_consensus::common::kv::lease_vote::Vote;
-use conclave_consensus::common::message::{Request, RequestBody, SignedRequest};
-use conclave_consensus::common::outcome::Outcome;
-use conclave_consensus::common::types::{ReplicaId, RequestNumber, RequestPosition, SessionId};
-use conclave_consensus::common::{tagged, wire};
-use conclave_consensus::execution::executor::Executed;
+use conclave_engines::pbft::message::Message;
+use conclave_ledger::executor::Executed;
+use conclave_protocol::kv::call::{Call, LeaseCall, LeaseId, LeaseResponse, Reply, Response};
+use conclave_protocol::kv::lease_vote::Vote;
+use conclave_protocol::message::{Request, RequestBody, SignedRequest};
+use conclave_protocol::outcome::Outcome;
+use conclave_protocol::types::{ReplicaId, RequestNumber, RequestPosition, SessionId};
+use conclave_protocol::{tagged, wire};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

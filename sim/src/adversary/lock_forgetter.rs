@@ -7,11 +7,11 @@
 //! without a later polka (Algorithm 1, lines 23 and 29).
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::agreement::pbft;
-use conclave_consensus::agreement::statements::certificate::Statement;
-use conclave_consensus::agreement::tendermint::message::{Message, PREVOTE, PROPOSAL, Proposal};
-use conclave_consensus::common::message::Batch;
-use conclave_consensus::common::types::{ReplicaId, View};
+use conclave_engines::pbft;
+use conclave_engines::tendermint::message::{Message, PREVOTE, PROPOSAL, Proposal};
+use conclave_protocol::message::Batch;
+use conclave_protocol::statements::certificate::Statement;
+use conclave_protocol::types::{ReplicaId, View};
 use std::sync::Arc;
 
 pub(super) fn attack() -> Attack {

@@ -10,10 +10,10 @@
 //! long does not count as one that will serve; and a target whose parts come from at most f peers is given up in time.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::common::transfer_target::TransferTarget;
-use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::state_sync::TransferMessage;
+use conclave_engines::pbft::message::Message;
+use conclave_ledger::state_sync::TransferMessage;
+use conclave_protocol::transfer_target::TransferTarget;
+use conclave_protocol::types::ReplicaId;
 
 /// It waits at most this long before it sends a part.
 const LONGEST_MS: u64 = 25_000;

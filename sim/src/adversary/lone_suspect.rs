@@ -6,8 +6,8 @@
 //! VIEW-CHANGE, so that one correct replica never leaves a view alone.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::common::types::ReplicaId;
+use conclave_engines::pbft::message::Message;
+use conclave_protocol::types::ReplicaId;
 
 /// How long it sends SUSPECTs to one replica, and how long it is silent then, milliseconds.
 const PHASES_MS: (u64, u64) = (200, 600);

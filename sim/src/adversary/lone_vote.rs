@@ -6,9 +6,9 @@
 //! journals it before it votes at the next height.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict, forge};
-use conclave_consensus::agreement::byzantine::message::Shared;
-use conclave_consensus::agreement::tendermint::message::{Message, Precommit};
-use conclave_consensus::common::types::ReplicaId;
+use conclave_engines::byzantine::message::Shared;
+use conclave_engines::tendermint::message::{Message, Precommit};
+use conclave_protocol::types::ReplicaId;
 
 pub(super) fn attack() -> Attack {
     Attack {

@@ -6,11 +6,11 @@
 //! whatever would not be encoded to the same bytes again.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::clients::frames::client_wire::NodeFrame;
-use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::common::wire;
-use conclave_consensus::state_sync::TransferMessage;
+use conclave_engines::pbft::message::Message;
+use conclave_ledger::state_sync::TransferMessage;
+use conclave_protocol::frames::client_wire::NodeFrame;
+use conclave_protocol::types::ReplicaId;
+use conclave_protocol::wire;
 
 /// Frames kept to be spoilt.
 const KEPT_MAX: usize = 32;

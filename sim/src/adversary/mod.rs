@@ -88,7 +88,7 @@ pub use hostile::{ClientContext, Hostile, HostileClient};
 pub use traitor::{Adversary, Knowledge, Traitor, TraitorContext, Verdict};
 
 use super::random::Random;
-use conclave_consensus::common::protocols::Protocol;
+use conclave_protocol::protocols::Protocol;
 
 /// How an attacker is made.
 #[derive(Clone, Copy)]

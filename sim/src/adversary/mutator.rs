@@ -7,12 +7,12 @@
 
 use super::forge::beside;
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::agreement::pbft::message::{Message, PrePrepare};
-use conclave_consensus::agreement::statements::certificate::Vote;
-use conclave_consensus::agreement::statements::view_change::Sealed;
-use conclave_consensus::common::kind;
-use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, View};
 use conclave_crypto::digest::Digest;
+use conclave_engines::pbft::message::{Message, PrePrepare};
+use conclave_protocol::kind;
+use conclave_protocol::statements::certificate::Vote;
+use conclave_protocol::statements::view_change::Sealed;
+use conclave_protocol::types::{Epoch, ReplicaId, Sequence, View};
 use std::sync::Arc;
 
 pub(super) fn attack() -> Attack {

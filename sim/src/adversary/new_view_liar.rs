@@ -7,13 +7,13 @@
 //! its V, and two for one view, are evidence.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::agreement::statements::certificate::Statement;
-use conclave_consensus::agreement::statements::view_change::{NewView, Sealed};
-use conclave_consensus::common::kind;
-use conclave_consensus::common::message::Batch;
-use conclave_consensus::common::types::{ReplicaId, Sequence};
 use conclave_crypto::digest::{Digest, digest};
+use conclave_engines::pbft::message::Message;
+use conclave_protocol::kind;
+use conclave_protocol::message::Batch;
+use conclave_protocol::statements::certificate::Statement;
+use conclave_protocol::statements::view_change::{NewView, Sealed};
+use conclave_protocol::types::{ReplicaId, Sequence};
 use std::sync::Arc;
 
 #[derive(Clone, Copy)]
@@ -120,7 +120,7 @@ impl Adversary for NewViewLiar {
         message: &Message,
     ) -> Verdict<Message> {
         let Message::NewView(sealed) = message else { return Verdict::Pass };
-        let own = conclave_consensus::agreement::statements::prepared::primary(
+        let own = conclave_protocol::statements::prepared::primary(
             &context.knows.membership,
             sealed.value().view,
         );

@@ -4,9 +4,9 @@
 //! Stopped by: a replica sends its notices to everybody, so the backups' timers run as they do for a client's request.
 
 use super::{Adversary, Attack, Make, TraitorContext};
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::common::tagged;
-use conclave_consensus::common::types::ReplicaId;
+use conclave_engines::pbft::message::Message;
+use conclave_protocol::tagged;
+use conclave_protocol::types::ReplicaId;
 
 pub(super) fn attack() -> Attack {
     Attack {

@@ -6,8 +6,8 @@
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
 use crate::fabric::ToClient;
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::common::types::ReplicaId;
+use conclave_engines::pbft::message::Message;
+use conclave_protocol::types::ReplicaId;
 
 pub(super) fn attack() -> Attack {
     Attack {

@@ -6,12 +6,12 @@
 
 use super::{Adversary, Attack, Make, TraitorContext, forge};
 use crate::keys;
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::agreement::statements::certificate::Statement;
-use conclave_consensus::common::kind;
-use conclave_consensus::common::message::CheckpointVote;
-use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::signature::Signed;
+use conclave_engines::pbft::message::Message;
+use conclave_protocol::kind;
+use conclave_protocol::message::CheckpointVote;
+use conclave_protocol::statements::certificate::Statement;
+use conclave_protocol::types::ReplicaId;
 
 pub(super) fn attack() -> Attack {
     Attack {

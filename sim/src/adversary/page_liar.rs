@@ -6,11 +6,11 @@
 //! f+1 equal copies.
 
 use super::{Adversary, Attack, Make};
-use conclave_consensus::clients::frames::page_wire::{Page, PageReply, PageResult, Tip};
-use conclave_consensus::clients::frames::read_batch::ReadResult;
-use conclave_consensus::common::kv::call::Revision;
-use conclave_consensus::common::types::Sequence;
-use conclave_consensus::common::wire;
+use conclave_protocol::frames::page_wire::{Page, PageReply, PageResult, Tip};
+use conclave_protocol::frames::read_batch::ReadResult;
+use conclave_protocol::kv::call::Revision;
+use conclave_protocol::types::Sequence;
+use conclave_protocol::wire;
 
 pub(super) fn attacks() -> Vec<Attack> {
     vec![

@@ -7,9 +7,9 @@
 //! height and batch.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::agreement::statements::certificate::CommitCertificate;
-use conclave_consensus::agreement::tendermint::message::{Message, Polka, Precommit};
-use conclave_consensus::common::types::ReplicaId;
+use conclave_engines::tendermint::message::{Message, Polka, Precommit};
+use conclave_protocol::statements::certificate::CommitCertificate;
+use conclave_protocol::types::ReplicaId;
 use std::sync::Arc;
 
 pub(super) fn attack() -> Attack {

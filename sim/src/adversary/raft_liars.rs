@@ -4,12 +4,12 @@
 //! Stopped by: nothing. Replicas of Raft believe each other, which is why three of them are enough.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::agreement::raft::message::{Append, Entry, Message as RaftMessage};
-use conclave_consensus::clients::frames::client_wire::ClientFrame;
-use conclave_consensus::common::message::{Batch, RequestBody, SignedRequest};
-use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::common::wire;
+use conclave_engines::pbft::message::Message;
+use conclave_engines::raft::message::{Append, Entry, Message as RaftMessage};
+use conclave_protocol::frames::client_wire::ClientFrame;
+use conclave_protocol::message::{Batch, RequestBody, SignedRequest};
+use conclave_protocol::types::ReplicaId;
+use conclave_protocol::wire;
 use std::sync::Arc;
 
 /// The follower to which the leader lies.

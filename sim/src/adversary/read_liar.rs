@@ -5,9 +5,9 @@
 //! f+1 of them have reached.
 
 use super::{Adversary, Attack, Make};
-use conclave_consensus::clients::frames::read_batch::{ReadBatch, ReadResult, Results};
-use conclave_consensus::common::outcome::State;
-use conclave_consensus::common::types::Sequence;
+use conclave_protocol::frames::read_batch::{ReadBatch, ReadResult, Results};
+use conclave_protocol::outcome::State;
+use conclave_protocol::types::Sequence;
 use std::collections::BTreeMap;
 
 pub(super) fn attack() -> Attack {

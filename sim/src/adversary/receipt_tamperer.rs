@@ -5,10 +5,10 @@
 //! Stopped by: a signature or a hash covers every field of a receipt. The attack is on the verifier of a receipt, so
 //! the tests below play it and no simulated run.
 
-use conclave_consensus::clients::receipt::Receipt;
-use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, Timestamp};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signature;
+use conclave_protocol::receipt::Receipt;
+use conclave_protocol::types::{Epoch, ReplicaId, Sequence, Timestamp};
 
 /// Returns a copy of a receipt for each way to change it, with the name of the change.
 #[must_use]

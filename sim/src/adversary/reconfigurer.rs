@@ -7,10 +7,10 @@
 //! that a replica can ask for; accepted ones are an interval apart.
 
 use super::{Adversary, Attack, Make, TraitorContext};
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::common::message::Rejoin;
-use conclave_consensus::common::types::{Epoch, ReplicaId};
 use conclave_crypto::digest::Digest;
+use conclave_engines::pbft::message::Message;
+use conclave_protocol::message::Rejoin;
+use conclave_protocol::types::{Epoch, ReplicaId};
 
 pub(super) fn attack() -> Attack {
     Attack {

@@ -6,9 +6,9 @@
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
 use crate::fabric::ToClient;
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::execution::executor::Executed;
+use conclave_engines::pbft::message::Message;
+use conclave_ledger::executor::Executed;
+use conclave_protocol::types::ReplicaId;
 use std::collections::VecDeque;
 
 /// The attack's name.

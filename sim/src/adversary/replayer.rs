@@ -8,13 +8,13 @@
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict, forge};
 use crate::keys;
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::clients::frames::client_wire::ClientFrame;
-use conclave_consensus::common::kind;
-use conclave_consensus::common::kv::Transaction;
-use conclave_consensus::common::message::{Request, RequestBody, SignedRequest};
-use conclave_consensus::common::types::{ReplicaId, RequestNumber, Sequence};
 use conclave_crypto::digest::digest;
+use conclave_engines::pbft::message::Message;
+use conclave_protocol::frames::client_wire::ClientFrame;
+use conclave_protocol::kind;
+use conclave_protocol::kv::Transaction;
+use conclave_protocol::message::{Request, RequestBody, SignedRequest};
+use conclave_protocol::types::{ReplicaId, RequestNumber, Sequence};
 use std::sync::Arc;
 
 /// Frames kept; old ones stay as likely as new ones.

@@ -6,12 +6,12 @@
 
 use super::forge::garbage;
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::clients::frames::client_wire::NodeFrame;
-use conclave_consensus::common::message::{Attestation, BlockReplies, result_leaf};
-use conclave_consensus::common::outcome::{Outcome, Refusal};
-use conclave_consensus::common::wire;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::merkle::MerkleTree;
+use conclave_protocol::frames::client_wire::NodeFrame;
+use conclave_protocol::message::{Attestation, BlockReplies, result_leaf};
+use conclave_protocol::outcome::{Outcome, Refusal};
+use conclave_protocol::wire;
 
 #[derive(Clone, Copy)]
 enum Lie {

@@ -7,10 +7,10 @@
 //! timers change the view, whose NEW-VIEW fills gaps with null batches.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::agreement::pbft::message::{Message, PrePrepare};
-use conclave_consensus::common::kind;
-use conclave_consensus::common::types::{ReplicaId, Sequence};
 use conclave_crypto::digest::Digest;
+use conclave_engines::pbft::message::{Message, PrePrepare};
+use conclave_protocol::kind;
+use conclave_protocol::types::{ReplicaId, Sequence};
 
 #[derive(Clone, Copy)]
 enum Way {

@@ -6,10 +6,10 @@
 //! epoch is certified before the next begins, and requests of voided batches return to the queue.
 
 use super::{Adversary, Attack, Make, TraitorContext};
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::common::message::Rejoin;
-use conclave_consensus::common::types::Epoch;
 use conclave_crypto::digest::Digest;
+use conclave_engines::pbft::message::Message;
+use conclave_protocol::message::Rejoin;
+use conclave_protocol::types::Epoch;
 
 pub(super) fn attack() -> Attack {
     Attack {

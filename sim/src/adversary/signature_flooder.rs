@@ -8,13 +8,13 @@
 
 use super::forge::{garbage, request_of};
 use super::{Adversary, Attack, Make, TraitorContext};
-use conclave_consensus::agreement::pbft::message::{Message, PrePrepare};
-use conclave_consensus::agreement::statements::certificate::{Statement, Vote};
-use conclave_consensus::agreement::statements::view_change::{NewView, Sealed, ViewChange};
-use conclave_consensus::common::message::{Batch, Checkpoint, CheckpointVote, Rejoin};
-use conclave_consensus::common::types::{Sequence, Timestamp};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
+use conclave_engines::pbft::message::{Message, PrePrepare};
+use conclave_protocol::message::{Batch, Checkpoint, CheckpointVote, Rejoin};
+use conclave_protocol::statements::certificate::{Statement, Vote};
+use conclave_protocol::statements::view_change::{NewView, Sealed, ViewChange};
+use conclave_protocol::types::{Sequence, Timestamp};
 use std::sync::Arc;
 
 /// Messages in ten milliseconds: enough to keep a victim busy, few enough that a simulation of it ends.

@@ -9,8 +9,8 @@
 //! a timeout in each of its turns, and the next round's proposer decides the height.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::common::types::ReplicaId;
+use conclave_engines::pbft::message::Message;
+use conclave_protocol::types::ReplicaId;
 
 pub(super) fn attack() -> Attack {
     Attack {

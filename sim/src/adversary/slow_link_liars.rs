@@ -9,10 +9,10 @@
 //! A replica reminds the leader of a large request before it blames it.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::common::message::SignedRequest;
-use conclave_consensus::common::size::LARGE_BYTES;
-use conclave_consensus::common::types::ReplicaId;
+use conclave_engines::pbft::message::Message;
+use conclave_protocol::message::SignedRequest;
+use conclave_protocol::size::LARGE_BYTES;
+use conclave_protocol::types::ReplicaId;
 use std::sync::Arc;
 
 /// A dripped proposal takes this many view-change timeouts.

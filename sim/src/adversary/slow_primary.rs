@@ -7,8 +7,8 @@
 //! times the best latency of the last views only.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::common::types::{ReplicaId, Sequence, View};
+use conclave_engines::pbft::message::Message;
+use conclave_protocol::types::{ReplicaId, Sequence, View};
 use std::collections::BTreeMap;
 
 /// The attack's name.

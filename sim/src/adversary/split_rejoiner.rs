@@ -5,9 +5,9 @@
 //! Stopped by: backups refuse a Rejoin only in the first views of an epoch.
 
 use super::{Adversary, Attack, Make, TraitorContext};
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::common::message::Rejoin;
 use conclave_crypto::digest::Digest;
+use conclave_engines::pbft::message::Message;
+use conclave_protocol::message::Rejoin;
 
 pub(super) fn attack() -> Attack {
     Attack {

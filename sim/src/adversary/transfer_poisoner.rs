@@ -7,9 +7,9 @@
 //! in the block above it; a peer that does not answer is not asked any more.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::common::transfer_target::TransferTarget;
-use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::state_sync::TransferMessage;
+use conclave_ledger::state_sync::TransferMessage;
+use conclave_protocol::transfer_target::TransferTarget;
+use conclave_protocol::types::ReplicaId;
 
 #[derive(Clone, Copy)]
 enum Poison {
@@ -78,10 +78,8 @@ impl TransferPoisoner {
                 }
                 target.certificate.checkpoint.header = target.header.hash();
                 let checkpoint = target.certificate.checkpoint.clone();
-                let vote = conclave_consensus::common::message::CheckpointVote {
-                    checkpoint,
-                    replica: context.id,
-                };
+                let vote =
+                    conclave_protocol::message::CheckpointVote { checkpoint, replica: context.id };
                 let own = context.sign(vote).signature;
                 for (_, signature) in &mut target.certificate.signatures {
                     *signature = own;

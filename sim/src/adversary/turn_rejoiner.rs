@@ -6,15 +6,15 @@
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
 use crate::keys;
-use conclave_consensus::agreement::pbft::message::{Message, PrePrepare};
-use conclave_consensus::agreement::statements::certificate::Statement;
-use conclave_consensus::agreement::statements::prepared::primary;
-use conclave_consensus::agreement::tendermint::{self, proposer};
-use conclave_consensus::common::message::{Batch, Change, Rejoin, SignedRequest};
-use conclave_consensus::common::types::{ReplicaId, Sequence, View};
-use conclave_consensus::common::{kind, wire};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
+use conclave_engines::pbft::message::{Message, PrePrepare};
+use conclave_engines::tendermint::{self, proposer};
+use conclave_protocol::message::{Batch, Change, Rejoin, SignedRequest};
+use conclave_protocol::statements::certificate::Statement;
+use conclave_protocol::statements::prepared::primary;
+use conclave_protocol::types::{ReplicaId, Sequence, View};
+use conclave_protocol::{kind, wire};
 use std::sync::Arc;
 
 /// The attack's name. Its plans let a replica rejoin at any time.

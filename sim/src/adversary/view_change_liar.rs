@@ -8,13 +8,13 @@
 //! are evidence.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::agreement::statements::prepared::PreparedCertificate;
-use conclave_consensus::agreement::statements::view_change::{Sealed, ViewChange};
-use conclave_consensus::common::kind;
-use conclave_consensus::common::message::{Checkpoint, CheckpointCertificate, CheckpointVote};
-use conclave_consensus::common::types::{ReplicaId, Sequence, View};
 use conclave_crypto::digest::{Digest, digest};
+use conclave_engines::pbft::message::Message;
+use conclave_protocol::kind;
+use conclave_protocol::message::{Checkpoint, CheckpointCertificate, CheckpointVote};
+use conclave_protocol::statements::prepared::PreparedCertificate;
+use conclave_protocol::statements::view_change::{Sealed, ViewChange};
+use conclave_protocol::types::{ReplicaId, Sequence, View};
 use std::sync::Arc;
 
 #[derive(Clone, Copy)]
@@ -62,10 +62,7 @@ fn forged(
 ) -> PreparedCertificate {
     let epoch = context.knows.epoch;
     let vote = |kind| context.vote(kind, epoch, view, sequence, digest);
-    let primary = conclave_consensus::agreement::statements::prepared::primary(
-        &context.knows.membership,
-        view,
-    );
+    let primary = conclave_protocol::statements::prepared::primary(&context.knows.membership, view);
     let count = context.knows.membership.sizes().quorum() - 1;
     let prepare = vote(kind::PREPARE).signature;
     let voters = context.knows.membership.ids().filter(|id| *id != primary).take(count);

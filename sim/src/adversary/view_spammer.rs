@@ -8,12 +8,12 @@
 //! (OSDI'99 §4.5.2).
 
 use super::{Adversary, Attack, Make, TraitorContext, forge};
-use conclave_consensus::agreement::byzantine::message::Report;
-use conclave_consensus::agreement::pbft::message::{Message, PrePrepare};
-use conclave_consensus::common::kind;
-use conclave_consensus::common::message::Batch;
-use conclave_consensus::common::types::{Sequence, View};
 use conclave_crypto::digest::Digest;
+use conclave_engines::byzantine::message::Report;
+use conclave_engines::pbft::message::{Message, PrePrepare};
+use conclave_protocol::kind;
+use conclave_protocol::message::Batch;
+use conclave_protocol::types::{Sequence, View};
 use std::sync::Arc;
 
 pub(super) fn attack() -> Attack {

@@ -7,14 +7,14 @@
 //! while the end is not yet executed here, in the step that begins the next epoch, and after it.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::agreement::byzantine::message::Decided;
-use conclave_consensus::agreement::pbft::message::{Message, PrePrepare};
-use conclave_consensus::agreement::statements::certificate::{CommitCertificate, Statement, Vote};
-use conclave_consensus::common::kind;
-use conclave_consensus::common::message::{Batch, Change, Rejoin};
-use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, View};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signature;
+use conclave_engines::byzantine::message::Decided;
+use conclave_engines::pbft::message::{Message, PrePrepare};
+use conclave_protocol::kind;
+use conclave_protocol::message::{Batch, Change, Rejoin};
+use conclave_protocol::statements::certificate::{CommitCertificate, Statement, Vote};
+use conclave_protocol::types::{Epoch, ReplicaId, Sequence, View};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -6,11 +6,11 @@
 //! without it; a replica that sees both votes keeps them as evidence.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::agreement::statements::certificate::Vote;
-use conclave_consensus::common::kind;
-use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::digest::{Digest, digest};
+use conclave_engines::pbft::message::Message;
+use conclave_protocol::kind;
+use conclave_protocol::statements::certificate::Vote;
+use conclave_protocol::types::ReplicaId;
 
 pub(super) fn attack() -> Attack {
     Attack {

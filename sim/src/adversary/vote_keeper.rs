@@ -8,15 +8,15 @@
 //! everything that others can have seen, whenever the power fails.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use conclave_consensus::agreement::pbft::message::{Message, OwnVotes};
-use conclave_consensus::agreement::statements::certificate::Vote;
-use conclave_consensus::agreement::statements::prepared::primary;
-use conclave_consensus::agreement::statements::view_change::{NewView, Sealed, ViewChange};
-use conclave_consensus::common::kind;
-use conclave_consensus::common::message::CheckpointVote;
-use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, View};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
+use conclave_engines::pbft::message::{Message, OwnVotes};
+use conclave_protocol::kind;
+use conclave_protocol::message::CheckpointVote;
+use conclave_protocol::statements::certificate::Vote;
+use conclave_protocol::statements::prepared::primary;
+use conclave_protocol::statements::view_change::{NewView, Sealed, ViewChange};
+use conclave_protocol::types::{Epoch, ReplicaId, Sequence, View};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -4,9 +4,9 @@
 use super::module::Modules;
 use super::{PREFIX, Workload};
 use crate::random::Random;
-use conclave_consensus::common::applications::{Kind, Request};
-use conclave_consensus::execution::governance::{Deploy, Motion, extended};
 use conclave_crypto::digest::Digest;
+use conclave_protocol::applications::{Kind, Request};
+use conclave_protocol::governance::{Deploy, Motion, extended};
 use std::collections::VecDeque;
 
 /// The operators' plans for an application, each after a pause in microseconds.

@@ -1,11 +1,9 @@
 //! The requests with which clients use an application, or try to get around it.
 
 use super::{ApplicationRun, EVENTS, PREFIX};
-use conclave_consensus::common::applications::{Kind, Request};
-use conclave_consensus::common::kv::Transaction;
-use conclave_consensus::common::kv::call::{
-    Call, Delete, KeyRange, LeaseCall, LeaseId, Put, PutLease,
-};
+use conclave_protocol::applications::{Kind, Request};
+use conclave_protocol::kv::Transaction;
+use conclave_protocol::kv::call::{Call, Delete, KeyRange, LeaseCall, LeaseId, Put, PutLease};
 
 /// The lease of the keys that clients write before the prefix is closed. It outlasts every run.
 const LEASE: LeaseId = LeaseId(100);

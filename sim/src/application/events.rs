@@ -6,11 +6,11 @@
 use super::EVENTS;
 use crate::random::Random;
 use conclave_application::host::Emitted;
-use conclave_consensus::clients::events::{Event, EventCursor, Gap};
-use conclave_consensus::clients::frames::page_wire::{Page, PageEntry};
-use conclave_consensus::common::applications::{EventHead, EventId, EventRecord, Write};
-use conclave_consensus::common::kv::call::{Entry, Revision};
-use conclave_consensus::common::types::{ClientId, RequestPosition, Sequence, Timestamp};
+use conclave_client_core::events::{Event, EventCursor, Gap};
+use conclave_protocol::applications::{EventHead, EventId, EventRecord, Write};
+use conclave_protocol::frames::page_wire::{Page, PageEntry};
+use conclave_protocol::kv::call::{Entry, Revision};
+use conclave_protocol::types::{ClientId, RequestPosition, Sequence, Timestamp};
 use std::collections::BTreeMap;
 
 /// A consumer gets each event once and in order, or else the error that its place deserves.

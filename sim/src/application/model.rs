@@ -10,21 +10,19 @@ use conclave_application::host::{
     Code, Environment, Fault, Function, Invocation, Report, Rows, Visitor,
 };
 use conclave_application::{Applications, Caller, Refused, fuel};
-use conclave_consensus::common::applications::{Answer, Failure, Kind, Request, Write};
-use conclave_consensus::common::key_changes::{KeyChange, changes};
-use conclave_consensus::common::kv::limits::ANSWER_BYTES_MAX;
-use conclave_consensus::common::membership::{ClientEntry, Genesis, Role};
-use conclave_consensus::common::message::{Batch, BlockHeader, BlockResult, Change, SignedRequest};
-use conclave_consensus::common::outcome::Outcome;
-use conclave_consensus::common::types::{ClientId, RequestPosition, Sequence};
-use conclave_consensus::common::version::ClusterVersion;
-use conclave_consensus::common::wire;
-use conclave_consensus::execution::applications::{
-    DEBT_MAX, ORGANIZATION_FUEL_MAX, REPAID_PER_BLOCK,
-};
-use conclave_consensus::execution::governance::{Motion, Operation, Reply, extended};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::reached;
+use conclave_ledger::applications::{DEBT_MAX, ORGANIZATION_FUEL_MAX, REPAID_PER_BLOCK};
+use conclave_protocol::applications::{Answer, Failure, Kind, Request, Write};
+use conclave_protocol::governance::{Motion, Operation, Reply, extended};
+use conclave_protocol::key_changes::{KeyChange, changes};
+use conclave_protocol::kv::limits::ANSWER_BYTES_MAX;
+use conclave_protocol::membership::{ClientEntry, Genesis, Role};
+use conclave_protocol::message::{Batch, BlockHeader, BlockResult, Change, SignedRequest};
+use conclave_protocol::outcome::Outcome;
+use conclave_protocol::types::{ClientId, RequestPosition, Sequence};
+use conclave_protocol::version::ClusterVersion;
+use conclave_protocol::wire;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 

@@ -6,9 +6,9 @@ use crate::engine::Simulated;
 use crate::fabric::Fabric;
 use crate::node::Node;
 use conclave_application::Applications;
-use conclave_consensus::common::kv::{Row, prefix_end};
-use conclave_consensus::common::table::Table;
-use conclave_consensus::execution::storage::TableReader as _;
+use conclave_ledger::storage::TableReader as _;
+use conclave_protocol::kv::{Row, prefix_end};
+use conclave_protocol::table::Table;
 
 /// Turns of a thousand in which a disk is made to fail at the application's next read.
 const READ_FAULTS_PERMILLE: u64 = 15;

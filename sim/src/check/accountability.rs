@@ -5,8 +5,8 @@
 //! A replica whose disk was replaced by an old copy may have contradicted itself, and may be named.
 
 use super::{Check, Fact, Roles};
-use conclave_consensus::agreement::engine::Reject;
-use conclave_consensus::agreement::evidence::{Evidence, EvidenceFile};
+use conclave_engines::engine::Reject;
+use conclave_protocol::evidence::{Evidence, EvidenceFile};
 use std::collections::BTreeSet;
 
 /// The replicas that were named, and those that have to be.
@@ -97,7 +97,7 @@ impl Check for Accountability {
 mod tests {
     use super::super::testing::{evidence, roles};
     use super::*;
-    use conclave_consensus::agreement::evidence::Proof;
+    use conclave_protocol::evidence::Proof;
 
     #[test]
     fn evidence_against_the_correct_and_evidence_that_proves_nothing_are_refused() {

@@ -4,9 +4,9 @@
 //! voters. The check of durability compares its block with the ledgers.
 
 use super::{Check, Fact, Roles};
-use conclave_consensus::common::message::{Attestation, BlockHeader, result_leaf};
-use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::signature::{Signature, Signed};
+use conclave_protocol::message::{Attestation, BlockHeader, result_leaf};
+use conclave_protocol::types::ReplicaId;
 use std::collections::BTreeSet;
 
 /// Judges each answer by itself.
@@ -61,7 +61,7 @@ mod tests {
     fn too_few_or_false_attestations_and_foreign_results_are_refused() {
         let good = completion(&block(1, &[(0, 1)]), 0);
         fn see(
-            completion: &conclave_consensus::clients::client::client_session::Completion,
+            completion: &conclave_client_core::client_session::Completion,
         ) -> Result<(), String> {
             Acknowledged.see(&answered(0, completion), &roles(4, &[]))
         }

@@ -4,8 +4,8 @@
 //! it follows the protocol on a state that nobody agreed on.
 
 use super::{Check, Fact, Roles};
-use conclave_consensus::common::types::Sequence;
 use conclave_crypto::digest::Digest;
+use conclave_protocol::types::Sequence;
 use std::collections::BTreeMap;
 
 /// The block of each height, and the replica that had it first.

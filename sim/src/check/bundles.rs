@@ -2,13 +2,13 @@
 //! check which remembers nothing. A correct primary's batch of bundled requests is no evidence against it.
 
 use super::{Check, Fact, Roles};
-use conclave_consensus::agreement::evidence::Evidence;
-use conclave_consensus::agreement::pbft::message::{Message, PrePrepare};
-use conclave_consensus::common::kind;
-use conclave_consensus::common::message::Batch;
-use conclave_consensus::common::types::{Epoch, ReplicaId};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::KeyCache;
+use conclave_engines::pbft::message::{Message, PrePrepare};
+use conclave_protocol::evidence::Evidence;
+use conclave_protocol::kind;
+use conclave_protocol::message::Batch;
+use conclave_protocol::types::{Epoch, ReplicaId};
 use std::collections::BTreeSet;
 
 /// The batches with bundled requests that were judged, each with its epoch.

@@ -4,9 +4,9 @@
 use super::{Check, Fact, Roles};
 use crate::fabric::trace::Trace;
 use crate::structure::decode;
-use conclave_consensus::common::message::SignedRequest;
-use conclave_consensus::common::outcome::Outcome;
-use conclave_consensus::common::types::Sequence;
+use conclave_protocol::message::SignedRequest;
+use conclave_protocol::outcome::Outcome;
+use conclave_protocol::types::Sequence;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The name of the property.

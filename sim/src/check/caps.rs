@@ -92,8 +92,8 @@ impl Check for Caps {
 mod tests {
     use super::super::testing::{roles, status};
     use super::*;
-    use conclave_consensus::common::engine_status::EngineStatus;
-    use conclave_consensus::common::types::Sequence;
+    use conclave_protocol::engine_status::EngineStatus;
+    use conclave_protocol::types::Sequence;
 
     #[test]
     fn a_journal_may_grow_with_the_lag_of_its_ledger_until_it_is_short_again() {

@@ -7,17 +7,17 @@
 
 use super::{Check, Fact, Roles};
 use crate::engine::AnyMessage;
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::agreement::statements::certificate::{CommitCertificate, Statement};
-use conclave_consensus::agreement::statements::prepared::PreparedCertificate;
-use conclave_consensus::agreement::statements::view_change::NewView;
-use conclave_consensus::common::decision::Committed;
-use conclave_consensus::common::message::{CheckpointCertificate, CheckpointVote};
-use conclave_consensus::common::protocols::Protocol;
-use conclave_consensus::common::types::{Epoch, ReplicaId};
-use conclave_consensus::common::{kind, wire};
 use conclave_crypto::digest::{Digest, digest};
 use conclave_crypto::signature::{Signature, Signed};
+use conclave_engines::pbft::message::Message;
+use conclave_protocol::decision::Committed;
+use conclave_protocol::message::{CheckpointCertificate, CheckpointVote};
+use conclave_protocol::protocols::Protocol;
+use conclave_protocol::statements::certificate::{CommitCertificate, Statement};
+use conclave_protocol::statements::prepared::PreparedCertificate;
+use conclave_protocol::statements::view_change::NewView;
+use conclave_protocol::types::{Epoch, ReplicaId};
+use conclave_protocol::{kind, wire};
 use std::collections::BTreeSet;
 
 /// Judges each certificate once, whoever holds it.
@@ -154,9 +154,9 @@ mod tests {
     use super::super::testing::roles;
     use super::*;
     use crate::keys;
-    use conclave_consensus::agreement::statements::view_change::Sealed;
-    use conclave_consensus::common::message::{Batch, Checkpoint};
-    use conclave_consensus::common::types::{Epoch, Sequence, View};
+    use conclave_protocol::message::{Batch, Checkpoint};
+    use conclave_protocol::statements::view_change::Sealed;
+    use conclave_protocol::types::{Epoch, Sequence, View};
     use std::sync::Arc;
 
     /// Returns a null batch that these replicas decided.

@@ -1,8 +1,8 @@
 //! Checkpoint agreement: correct replicas reach one header and one state root at each checkpoint (OSDI'99 §4.3).
 
 use super::{Check, Fact, Roles};
-use conclave_consensus::common::types::Sequence;
 use conclave_crypto::digest::Digest;
+use conclave_protocol::types::Sequence;
 use std::collections::BTreeMap;
 
 /// The header, the state root, and the replica that had them first, by height.
@@ -52,7 +52,7 @@ impl Check for CheckpointAgreement {
 mod tests {
     use super::super::testing::roles;
     use super::*;
-    use conclave_consensus::common::decision::Checkpointed;
+    use conclave_protocol::decision::Checkpointed;
 
     #[test]
     fn two_state_roots_at_one_height_are_refused() {

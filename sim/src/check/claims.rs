@@ -6,14 +6,14 @@
 use super::{Check, Fact, Roles};
 use crate::engine::AnyMessage;
 use crate::structure::{Form, Structure, decode, type_of};
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::agreement::statements::certificate::CommitCertificate;
-use conclave_consensus::agreement::statements::prepared::PreparedCertificate;
-use conclave_consensus::agreement::statements::view_change::{Sealed, ViewChange};
-use conclave_consensus::agreement::tendermint::message::{self as tendermint, Polka, Precommit};
-use conclave_consensus::common::message::CheckpointCertificate;
-use conclave_consensus::common::types::{Epoch, Sequence};
 use conclave_crypto::Digest;
+use conclave_engines::pbft::message::Message;
+use conclave_engines::tendermint::message::{self as tendermint, Polka, Precommit};
+use conclave_protocol::message::CheckpointCertificate;
+use conclave_protocol::statements::certificate::CommitCertificate;
+use conclave_protocol::statements::prepared::PreparedCertificate;
+use conclave_protocol::statements::view_change::{Sealed, ViewChange};
+use conclave_protocol::types::{Epoch, Sequence};
 use std::collections::BTreeMap;
 
 /// The name of the property.

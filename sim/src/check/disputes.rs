@@ -2,8 +2,8 @@
 //! at or above the dispute is stable, whether or not it restarts. Up to f replicas cannot dispute a sound ledger.
 
 use super::{Check, Fact, Roles};
-use conclave_consensus::common::dispute::Dispute;
-use conclave_consensus::common::types::Sequence;
+use conclave_protocol::dispute::Dispute;
+use conclave_protocol::types::Sequence;
 use std::collections::BTreeMap;
 
 /// The name of the property.

@@ -2,8 +2,8 @@
 //! whatever power failures there were.
 
 use super::{Check, Fact, Roles};
-use conclave_consensus::common::types::Sequence;
 use conclave_crypto::digest::Digest;
+use conclave_protocol::types::Sequence;
 use std::collections::BTreeMap;
 
 /// Checks that effects wait for their records: nothing leaves a replica before all records that it depends on are on

@@ -7,15 +7,15 @@
 use super::{Check, Fact, Roles};
 use crate::engine::AnyMessage;
 use crate::engine::signatures::SignedSlot;
-use conclave_consensus::agreement::byzantine::message::Shared;
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::agreement::statements::certificate::Statement;
-use conclave_consensus::agreement::statements::prepared::primary;
-use conclave_consensus::agreement::statements::view_change::ViewChange;
-use conclave_consensus::agreement::tendermint::message::Message as TendermintMessage;
-use conclave_consensus::common::kind;
-use conclave_consensus::common::membership::Membership;
-use conclave_consensus::common::types::{ReplicaId, Sequence, View};
+use conclave_engines::byzantine::message::Shared;
+use conclave_engines::pbft::message::Message;
+use conclave_engines::tendermint::message::Message as TendermintMessage;
+use conclave_protocol::kind;
+use conclave_protocol::membership::Membership;
+use conclave_protocol::statements::certificate::Statement;
+use conclave_protocol::statements::prepared::primary;
+use conclave_protocol::statements::view_change::ViewChange;
+use conclave_protocol::types::{ReplicaId, Sequence, View};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The name of the property.

@@ -5,12 +5,12 @@
 
 use super::switches::is_complete;
 use super::{Check, Fact, Roles};
-use conclave_consensus::common::message::Change;
-use conclave_consensus::common::types::Epoch;
-use conclave_consensus::common::version::ClusterVersion;
-use conclave_consensus::common::{kind, wire};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signature;
+use conclave_protocol::message::Change;
+use conclave_protocol::types::Epoch;
+use conclave_protocol::version::ClusterVersion;
+use conclave_protocol::{kind, wire};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The consents, and the changes that were proposed.

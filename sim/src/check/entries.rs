@@ -2,11 +2,11 @@
 //! judges whether the key still is a client's.
 
 use super::governance::entry_of;
-use conclave_consensus::common::membership::{ClientEntry, Genesis};
-use conclave_consensus::common::message::SignedRequest;
-use conclave_consensus::common::types::ClientId;
-use conclave_consensus::execution::governance::{Operation, Reply, extended};
 use conclave_crypto::digest::Digest;
+use conclave_protocol::governance::{Operation, Reply, extended};
+use conclave_protocol::membership::{ClientEntry, Genesis};
+use conclave_protocol::message::SignedRequest;
+use conclave_protocol::types::ClientId;
 use std::collections::BTreeMap;
 
 #[derive(Default)]

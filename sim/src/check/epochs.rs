@@ -1,12 +1,12 @@
 //! The voters and limits of each epoch, as the checks derive them from the executed blocks.
 
 use crate::keys;
-use conclave_consensus::common::epoch_chain::MemberKeys;
-use conclave_consensus::common::membership::{Genesis, Limits};
-use conclave_consensus::common::message::Change;
-use conclave_consensus::common::types::{Epoch, Sequence};
-use conclave_consensus::common::version::ClusterVersion;
-use conclave_consensus::execution::executor::Executed;
+use conclave_ledger::executor::Executed;
+use conclave_protocol::epoch_chain::MemberKeys;
+use conclave_protocol::membership::{Genesis, Limits};
+use conclave_protocol::message::Change;
+use conclave_protocol::types::{Epoch, Sequence};
+use conclave_protocol::version::ClusterVersion;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -2,11 +2,11 @@
 //! (OSDI'99 §4.1: replies are resent, requests are not executed again).
 
 use super::{Check, Fact, Roles};
-use conclave_consensus::common::message::RequestKey;
-use conclave_consensus::common::outcome::Outcome;
-use conclave_consensus::common::types::Sequence;
-use conclave_consensus::common::{tagged, wire};
-use conclave_consensus::execution::governance::Operation;
+use conclave_protocol::governance::Operation;
+use conclave_protocol::message::RequestKey;
+use conclave_protocol::outcome::Outcome;
+use conclave_protocol::types::Sequence;
+use conclave_protocol::{tagged, wire};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The height and the index at which each request was executed.

@@ -2,7 +2,7 @@
 
 use super::{Check, Fact, Roles, certificates, subjects};
 use crate::structure::Structure;
-use conclave_consensus::common::epoch_chain::EpochLink;
+use conclave_protocol::epoch_chain::EpochLink;
 
 /// The name of the property.
 pub(crate) const NAME: &str = "clients follow true epochs";

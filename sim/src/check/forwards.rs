@@ -3,8 +3,8 @@
 
 use super::{Check, Fact, Roles};
 use crate::engine::translation;
-use conclave_consensus::agreement::engine::Reject;
-use conclave_consensus::agreement::pbft::message::Message;
+use conclave_engines::engine::Reject;
+use conclave_engines::pbft::message::Message;
 
 /// Judges each refused frame by itself.
 #[derive(Default)]

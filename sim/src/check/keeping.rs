@@ -6,7 +6,7 @@
 //! frame or timer of the time before is left.
 
 use crate::plan::Plan;
-use conclave_consensus::common::protocols::Protocol;
+use conclave_protocol::protocols::Protocol;
 
 /// The property's name.
 pub const NAME: &str = "a healthy cluster keeps its primary";

@@ -7,8 +7,8 @@
 
 use super::{Check, Fact, Roles};
 use crate::engine::AnyMessage;
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::common::types::{Epoch, ReplicaId, View};
+use conclave_engines::pbft::message::Message;
+use conclave_protocol::types::{Epoch, ReplicaId, View};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The SUSPECTs and the VIEW-CHANGEs of each replica.

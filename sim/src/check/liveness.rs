@@ -4,7 +4,7 @@
 //! The bound is f primaries in a row that have to be replaced, each after the largest multiple of the learned timeout,
 //! the wait of a client for its next resend, and two seconds.
 
-use conclave_consensus::clients::client::client_session::RESEND_WAIT_MAX_MS;
+use conclave_client_core::client_session::RESEND_WAIT_MAX_MS;
 
 /// Time that is allowed beside the timeouts, milliseconds.
 pub const GRACE_MS: u64 = 2_000;

@@ -4,7 +4,7 @@
 //! A height may fall once a replica knows that its ledger differs from the certified one: it sets blocks aside.
 
 use super::{Check, Fact, Roles};
-use conclave_consensus::common::types::{Epoch, Sequence, Timestamp};
+use conclave_protocol::types::{Epoch, Sequence, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The last view and height of each replica's process, and the last block's time.

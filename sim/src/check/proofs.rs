@@ -8,18 +8,18 @@ use super::{Check, Fact, Roles, subjects};
 use crate::engine::AnyMessage;
 use crate::engine::signatures::{self, SignedSlot};
 use crate::structure::Structure;
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::agreement::statements::certificate::{CommitCertificate, Statement, Vote};
-use conclave_consensus::agreement::statements::prepared::{PreparedCertificate, primary};
-use conclave_consensus::agreement::statements::view_change::{NewView, Sealed, ViewChange};
-use conclave_consensus::agreement::tendermint;
-use conclave_consensus::agreement::tendermint::message::Polka;
-use conclave_consensus::common::kind;
-use conclave_consensus::common::membership::Membership;
-use conclave_consensus::common::message::{CheckpointCertificate, CheckpointVote, Rejoin};
-use conclave_consensus::common::types::{Epoch, ReplicaId};
 use conclave_crypto::signature::{Signable, Signature, Signed};
 use conclave_crypto::{Digest, VerifyingKey};
+use conclave_engines::pbft::message::Message;
+use conclave_engines::tendermint;
+use conclave_engines::tendermint::message::Polka;
+use conclave_protocol::kind;
+use conclave_protocol::membership::Membership;
+use conclave_protocol::message::{CheckpointCertificate, CheckpointVote, Rejoin};
+use conclave_protocol::statements::certificate::{CommitCertificate, Statement, Vote};
+use conclave_protocol::statements::prepared::{PreparedCertificate, primary};
+use conclave_protocol::statements::view_change::{NewView, Sealed, ViewChange};
+use conclave_protocol::types::{Epoch, ReplicaId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The name of the property.

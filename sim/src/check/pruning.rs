@@ -3,14 +3,14 @@
 use crate::engine::Simulated;
 use crate::fabric::Fabric;
 use crate::node::Node;
-use conclave_consensus::common::table::{StorageError, Table};
-use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::executor::Replay;
-use conclave_consensus::execution::kv::KeyValueStore;
-use conclave_consensus::execution::ledger::{self, execute_again, verify};
-use conclave_consensus::execution::memory_storage::MemoryStorage;
-use conclave_consensus::execution::own_snapshot::OwnSnapshot;
-use conclave_consensus::execution::storage::TableReader as _;
+use conclave_ledger::executor::Replay;
+use conclave_ledger::kv::KeyValueStore;
+use conclave_ledger::ledger::{self, execute_again, verify};
+use conclave_ledger::memory_storage::MemoryStorage;
+use conclave_ledger::own_snapshot::OwnSnapshot;
+use conclave_ledger::storage::TableReader as _;
+use conclave_protocol::table::{StorageError, Table};
+use conclave_protocol::types::Sequence;
 
 const SERVES: &str = "a state takes the place of pruned blocks";
 const FLOOR: &str = "the floor is where blocks begin";

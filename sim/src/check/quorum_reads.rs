@@ -6,8 +6,8 @@
 //! ledger's.
 
 use super::{Check, Fact, Roles};
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence};
+use conclave_engines::pbft::message::Message;
+use conclave_protocol::types::{Epoch, ReplicaId, Sequence};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A place in the log. Slots above the end of their epoch are void, and lie before every state of the next epoch.

@@ -4,8 +4,8 @@
 use super::{Check, Fact, Roles};
 use crate::adversary::former_members;
 use crate::adversary::receipt_tamperer::tampered;
-use conclave_consensus::clients::receipt::Receipt;
-use conclave_consensus::common::types::Epoch;
+use conclave_protocol::receipt::Receipt;
+use conclave_protocol::types::Epoch;
 use std::collections::BTreeMap;
 
 /// Receipts kept, one for each epoch; a simulation begins few.

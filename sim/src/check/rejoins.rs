@@ -2,8 +2,8 @@
 //! of ledger time apart, so that no replica can begin epoch after epoch.
 
 use super::{Check, Fact, Roles};
-use conclave_consensus::common::message::Change;
-use conclave_consensus::common::types::{ReplicaId, Sequence, Timestamp};
+use conclave_protocol::message::Change;
+use conclave_protocol::types::{ReplicaId, Sequence, Timestamp};
 use std::collections::BTreeMap;
 
 /// When each replica's last Rejoin took effect.
@@ -48,10 +48,10 @@ mod tests {
     use super::super::testing::{block, roles};
     use super::*;
     use crate::keys;
-    use conclave_consensus::common::message::{Batch, Rejoin};
-    use conclave_consensus::common::types::Epoch;
     use conclave_crypto::digest::Digest;
     use conclave_crypto::signature::Signed;
+    use conclave_protocol::message::{Batch, Rejoin};
+    use conclave_protocol::types::Epoch;
     use std::sync::Arc;
 
     #[test]

@@ -2,10 +2,10 @@
 //! A compare with that revision would hold, and overwrite a value that its client never saw.
 
 use super::{Check, Fact, Roles};
-use conclave_consensus::common::kv::{Answer, Operation, OperationResult, Transaction};
-use conclave_consensus::common::outcome::Outcome;
-use conclave_consensus::common::types::Sequence;
-use conclave_consensus::common::wire;
+use conclave_protocol::kv::{Answer, Operation, OperationResult, Transaction};
+use conclave_protocol::outcome::Outcome;
+use conclave_protocol::types::Sequence;
+use conclave_protocol::wire;
 use std::collections::BTreeSet;
 
 /// Judges each block once.

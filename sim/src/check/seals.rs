@@ -3,20 +3,20 @@
 //! The model of governance judges who may change a seal, and its recipients.
 
 use super::{Check, Fact, Roles};
-use conclave_consensus::clients::client::client_session::Completion;
-use conclave_consensus::clients::receipt::{AnyReceipt, Disclosure, Receipt};
-use conclave_consensus::common::epoch_chain::EpochLink;
-use conclave_consensus::common::key_changes::{KeyChange, changes};
-use conclave_consensus::common::kv::{
-    self, Answer, Compare, OperationResult, Relation, Target, Transaction,
-};
-use conclave_consensus::common::outcome::Outcome;
-use conclave_consensus::common::types::Sequence;
-use conclave_consensus::common::wire;
-use conclave_consensus::execution::governance::extended::{Operation, Reply};
-use conclave_consensus::execution::governance::seals::Generation;
+use conclave_client_core::client_session::Completion;
 use conclave_crypto::envelope::{Envelope, Opening, Secret, is_marked};
 use conclave_crypto::reached;
+use conclave_protocol::epoch_chain::EpochLink;
+use conclave_protocol::governance::extended::{Operation, Reply};
+use conclave_protocol::governance::seals::Generation;
+use conclave_protocol::key_changes::{KeyChange, changes};
+use conclave_protocol::kv::{
+    self, Answer, Compare, OperationResult, Relation, Target, Transaction,
+};
+use conclave_protocol::outcome::Outcome;
+use conclave_protocol::receipt::{AnyReceipt, Disclosure, Receipt};
+use conclave_protocol::types::Sequence;
+use conclave_protocol::wire;
 use std::collections::BTreeSet;
 
 /// The name of the property.

@@ -3,8 +3,8 @@
 //! replicas that are able to vote.
 
 use super::{Check, Fact, Roles};
-use conclave_consensus::common::engine_status::ReplicaRole;
-use conclave_consensus::common::types::{Epoch, Sequence};
+use conclave_protocol::engine_status::ReplicaRole;
+use conclave_protocol::types::{Epoch, Sequence};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The fewest voters that a quorum has.

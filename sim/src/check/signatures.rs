@@ -10,9 +10,9 @@
 
 use super::{Check, Fact, Roles};
 use crate::engine::signatures::SignedSlot;
-use conclave_consensus::common::kind;
-use conclave_consensus::common::types::Epoch;
 use conclave_crypto::digest::Digest;
+use conclave_protocol::kind;
+use conclave_protocol::types::Epoch;
 use std::collections::BTreeMap;
 
 /// (replica, epoch, view, sequence, kind).

@@ -6,10 +6,10 @@
 use super::revisions::steps;
 use super::{Check, Fact, Roles};
 use crate::history::Found;
-use conclave_consensus::common::kv::Operation;
-use conclave_consensus::common::message::{Batch, BlockHeader, BlockResult};
-use conclave_consensus::common::types::{Sequence, Timestamp};
 use conclave_crypto::reached;
+use conclave_protocol::kv::Operation;
+use conclave_protocol::message::{Batch, BlockHeader, BlockResult};
+use conclave_protocol::types::{Sequence, Timestamp};
 use std::collections::BTreeMap;
 
 /// The past of the store, as the transactions of the executed blocks made it.

@@ -4,7 +4,7 @@
 //! [`super::checkpoints`] compares the state roots. This check does not rely on the state trie, and compares the rows.
 
 use super::{Check, Fact, Roles};
-use conclave_consensus::common::types::Sequence;
+use conclave_protocol::types::Sequence;
 use std::collections::BTreeMap;
 
 /// A digest of all rows by height, and the replica that had it first.

@@ -4,11 +4,11 @@
 //! expects its fields to agree in all that both name. A field that is meant to differ has to be listed in [`RULES`].
 
 use crate::structure::{Form, Structure, decode, type_of};
-use conclave_consensus::agreement::statements::certificate::Statement;
-use conclave_consensus::common::membership::Membership;
-use conclave_consensus::common::message::{Batch, BlockHeader, Checkpoint};
-use conclave_consensus::common::types::{Epoch, Sequence, View};
 use conclave_crypto::Digest;
+use conclave_protocol::membership::Membership;
+use conclave_protocol::message::{Batch, BlockHeader, Checkpoint};
+use conclave_protocol::statements::certificate::Statement;
+use conclave_protocol::types::{Epoch, Sequence, View};
 use serde::de::DeserializeOwned;
 
 /// One thing that a field may name.
@@ -141,7 +141,7 @@ fn value<T: DeserializeOwned>((message, field): (&Structure, usize)) -> Option<T
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_consensus::agreement::statements::certificate::CommitCertificate;
+    use conclave_protocol::statements::certificate::CommitCertificate;
     use serde::Serialize;
 
     #[derive(Serialize)]

@@ -3,12 +3,12 @@
 //! operator's consent, and halts only at a switch that enough others can have decided.
 
 use super::{Check, Fact, Roles};
-use conclave_consensus::agreement::engine::{JournalKey, Record};
-use conclave_consensus::agreement::raft::message::Entry;
-use conclave_consensus::common::message::Change;
-use conclave_consensus::common::types::Epoch;
-use conclave_consensus::common::version::{ClusterVersion, LeftBehind, Switch};
-use conclave_consensus::common::wire;
+use conclave_engines::engine::{JournalKey, Record};
+use conclave_engines::raft::message::Entry;
+use conclave_protocol::message::Change;
+use conclave_protocol::types::Epoch;
+use conclave_protocol::version::{ClusterVersion, LeftBehind, Switch};
+use conclave_protocol::wire;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The highest version to which each replica has consented.

@@ -2,23 +2,21 @@
 
 use super::{Fact, Roles};
 use crate::keys;
-use conclave_consensus::agreement::evidence::Evidence;
-use conclave_consensus::clients::client::client_session::{Completion, Ticket};
-use conclave_consensus::clients::receipt::{Proof, ProvenBlock};
-use conclave_consensus::common::engine_status::EngineStatus;
-use conclave_consensus::common::membership::Limits;
-use conclave_consensus::common::message::{
-    Attestation, Batch, BlockHeader, BlockResult, Request, RequestBody, SignedRequest, result_leaf,
-};
-use conclave_consensus::common::outcome::Outcome;
-use conclave_consensus::common::types::{
-    Epoch, ReplicaId, RequestNumber, Sequence, SessionId, Timestamp,
-};
-use conclave_consensus::common::{kind, wire};
-use conclave_consensus::execution::executor::Executed;
+use conclave_client_core::client_session::{Completion, Ticket};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::merkle::MerkleTree;
 use conclave_crypto::signature::{Signed, signing_bytes};
+use conclave_ledger::executor::Executed;
+use conclave_protocol::engine_status::EngineStatus;
+use conclave_protocol::evidence::Evidence;
+use conclave_protocol::membership::Limits;
+use conclave_protocol::message::{
+    Attestation, Batch, BlockHeader, BlockResult, Request, RequestBody, SignedRequest, result_leaf,
+};
+use conclave_protocol::outcome::Outcome;
+use conclave_protocol::receipt::{Proof, ProvenBlock};
+use conclave_protocol::types::{Epoch, ReplicaId, RequestNumber, Sequence, SessionId, Timestamp};
+use conclave_protocol::{kind, wire};
 use std::cell::OnceCell;
 use std::sync::Arc;
 

@@ -2,8 +2,8 @@
 //! cannot act for others).
 
 use super::{Check, Fact, Roles};
-use conclave_consensus::common::types::Sequence;
 use conclave_crypto::digest::Digest;
+use conclave_protocol::types::Sequence;
 use std::collections::BTreeSet;
 
 /// The digests of all requests that correct clients sent.

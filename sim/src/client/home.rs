@@ -2,8 +2,8 @@
 //! restored now and then.
 
 use crate::random::Random;
-use conclave_consensus::clients::client::client_session::{Handover, SessionState};
-use conclave_consensus::common::types::Epoch;
+use conclave_client_core::client_session::{Handover, SessionState};
+use conclave_protocol::types::Epoch;
 
 /// How often a home is restored from its backup between two processes, in a thousand.
 const RESTORE_PERMILLE: u64 = 300;

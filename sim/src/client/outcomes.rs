@@ -1,8 +1,8 @@
 //! Reads the answer to a transaction as results of the history's operations.
 
 use crate::history::{Action, Found, Operation};
-use conclave_consensus::common::kv::{Answer, KeyValue, OperationResult};
-use conclave_consensus::common::outcome::Outcome;
+use conclave_protocol::kv::{Answer, KeyValue, OperationResult};
+use conclave_protocol::outcome::Outcome;
 
 /// The answer to a transaction.
 pub(super) struct Done {

@@ -7,14 +7,14 @@ use crate::fabric::{Event, Fabric};
 use crate::history::History;
 use crate::keys;
 use crate::random::Random;
-use conclave_consensus::clients::client::client_core::CoreConfig;
-use conclave_consensus::clients::client::client_session::{ClientConfig, ClientSession, Handover};
-use conclave_consensus::clients::frames::client_wire::ClientFrame;
-use conclave_consensus::common::epoch_chain::EpochChain;
-use conclave_consensus::common::message::{Request, RequestBody, SignedRequest};
-use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::common::wire;
+use conclave_client_core::client_core::CoreConfig;
+use conclave_client_core::client_session::{ClientConfig, ClientSession, Handover};
 use conclave_crypto::PublicKey;
+use conclave_protocol::epoch_chain::EpochChain;
+use conclave_protocol::frames::client_wire::ClientFrame;
+use conclave_protocol::message::{Request, RequestBody, SignedRequest};
+use conclave_protocol::types::ReplicaId;
+use conclave_protocol::wire;
 use std::sync::Arc;
 
 /// Shortest and longest time that a new process takes to connect to each replica, microseconds.

@@ -10,14 +10,14 @@ use crate::check::Fact;
 use crate::fabric::Fabric;
 use crate::history::{Action, Found, History, Operation};
 use crate::random::Random;
-use conclave_consensus::clients::client::client_core::{CallTime, Outgoing};
-use conclave_consensus::clients::client::direct_reader;
-use conclave_consensus::clients::client::quorum_reader::{self, Agreed};
-use conclave_consensus::clients::frames::read_batch::ReadBatch;
-use conclave_consensus::clients::frames::read_wire::{self, Consistency};
-use conclave_consensus::common::epoch_chain::MemberKeys;
-use conclave_consensus::common::kv::Transaction;
-use conclave_consensus::common::outcome::{Outcome, State};
+use conclave_client_core::client_core::{CallTime, Outgoing};
+use conclave_client_core::direct_reader;
+use conclave_client_core::quorum_reader::{self, Agreed};
+use conclave_protocol::epoch_chain::MemberKeys;
+use conclave_protocol::frames::read_batch::ReadBatch;
+use conclave_protocol::frames::read_wire::{self, Consistency};
+use conclave_protocol::kv::Transaction;
+use conclave_protocol::outcome::{Outcome, State};
 use std::sync::Arc;
 
 /// One client's reads.

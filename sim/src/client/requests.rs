@@ -8,10 +8,10 @@ use crate::check::{Fact, Intent};
 use crate::fabric::Fabric;
 use crate::history::{Action, Found, History, Operation};
 use crate::random::Random;
-use conclave_consensus::clients::client::client_core::{CallTime, Failure, Order, Proven};
-use conclave_consensus::clients::client::client_session::ClientSession;
-use conclave_consensus::common::kv::Transaction;
-use conclave_consensus::common::outcome::Refusal;
+use conclave_client_core::client_core::{CallTime, Failure, Order, Proven};
+use conclave_client_core::client_session::ClientSession;
+use conclave_protocol::kv::Transaction;
+use conclave_protocol::outcome::Refusal;
 
 /// Where requests can share a signature, so many of a thousand are followed by another at once.
 const GATHERS_PERMILLE: u64 = 700;

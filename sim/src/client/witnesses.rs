@@ -6,17 +6,17 @@
 use crate::check::Roles;
 use crate::fabric::{Fabric, ToClient};
 use crate::structure::decode;
-use conclave_consensus::clients::client::{direct_reader, page_reader, quorum_reader};
-use conclave_consensus::clients::frames::client_wire::NodeFrame;
-use conclave_consensus::clients::frames::page_wire::{PageReply, PageResult};
-use conclave_consensus::clients::frames::read_batch::{ReadResult, Results};
-use conclave_consensus::clients::frames::read_wire::Answer;
-use conclave_consensus::common::epoch_chain::MemberKeys;
-use conclave_consensus::common::kv::call::Revision;
-use conclave_consensus::common::membership::Member;
-use conclave_consensus::common::message::BlockHeader;
-use conclave_consensus::common::outcome::Found;
+use conclave_client_core::{direct_reader, page_reader, quorum_reader};
 use conclave_crypto::{Digest, PublicKey};
+use conclave_protocol::epoch_chain::MemberKeys;
+use conclave_protocol::frames::client_wire::NodeFrame;
+use conclave_protocol::frames::page_wire::{PageReply, PageResult};
+use conclave_protocol::frames::read_batch::{ReadResult, Results};
+use conclave_protocol::frames::read_wire::Answer;
+use conclave_protocol::kv::call::Revision;
+use conclave_protocol::membership::Member;
+use conclave_protocol::message::BlockHeader;
+use conclave_protocol::outcome::Found;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeBounds;
 

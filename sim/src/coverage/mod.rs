@@ -5,7 +5,7 @@ pub mod kinds;
 pub(crate) mod observed;
 mod variants;
 
-use conclave_consensus::common::protocols::Protocol;
+use conclave_protocol::protocols::Protocol;
 use std::collections::BTreeMap;
 
 /// A named place in the code, which counts how often runs reach it.

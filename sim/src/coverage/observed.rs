@@ -3,15 +3,15 @@
 
 use crate::check::Fact;
 use crate::engine::AnyMessage;
-use conclave_consensus::agreement::engine::Reject;
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::agreement::raft;
-use conclave_consensus::agreement::raft::family::message::Succession;
-use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::common::kind;
-use conclave_consensus::common::message::Change;
-use conclave_consensus::common::outcome::Outcome;
 use conclave_crypto::reached;
+use conclave_engines::engine::Reject;
+use conclave_engines::pbft::message::Message;
+use conclave_engines::raft;
+use conclave_engines::raft::family::message::Succession;
+use conclave_protocol::frames::read_wire::Consistency;
+use conclave_protocol::kind;
+use conclave_protocol::message::Change;
+use conclave_protocol::outcome::Outcome;
 
 /// Counts the marks that this fact shows; `interval` is the number of blocks between checkpoints.
 pub(crate) fn see(fact: &Fact<'_>, interval: u64) {

@@ -138,7 +138,7 @@ impl de::VariantAccess<'static> for Variant<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_consensus::execution::governance::{Operation, Seating};
+    use conclave_protocol::governance::{Operation, Seating};
 
     #[test]
     fn an_enum_is_found_behind_two_others_and_a_signed_field() {

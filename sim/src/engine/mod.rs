@@ -6,20 +6,20 @@ pub(crate) mod translation;
 use super::adversary::Knowledge;
 use super::random::Random;
 use super::story::{Story, Tell};
-use conclave_consensus::agreement::byzantine::{EngineConfig, RecoverError};
-use conclave_consensus::agreement::engine::{DecodeContext, Effect, Engine, JournalKey, Record};
-use conclave_consensus::agreement::pbft::{self, Pbft};
-use conclave_consensus::agreement::raft::family::Family;
-use conclave_consensus::agreement::raft::family::message::{Message as FamilyMessage, Succession};
-use conclave_consensus::agreement::raft::{self, RaftConfig};
-use conclave_consensus::agreement::statements::prepared::primary;
-use conclave_consensus::agreement::tendermint::{self, Tendermint, proposer};
-use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::common::message::LedgerTip;
-use conclave_consensus::common::protocols::Protocol;
-use conclave_consensus::common::types::{ReplicaId, Sequence, Timestamp};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
+use conclave_engines::byzantine::{EngineConfig, RecoverError};
+use conclave_engines::engine::{DecodeContext, Effect, Engine, JournalKey, Record};
+use conclave_engines::pbft::{self, Pbft};
+use conclave_engines::raft::family::Family;
+use conclave_engines::raft::family::message::{Message as FamilyMessage, Succession};
+use conclave_engines::raft::{self, RaftConfig};
+use conclave_engines::tendermint::{self, Tendermint, proposer};
+use conclave_protocol::membership::Genesis;
+use conclave_protocol::message::LedgerTip;
+use conclave_protocol::protocols::Protocol;
+use conclave_protocol::statements::prepared::primary;
+use conclave_protocol::types::{ReplicaId, Sequence, Timestamp};
 use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
@@ -193,7 +193,6 @@ impl Simulated for Family {
         match message {
             FamilyMessage::Raft(message) => AnyMessage::Raft(message),
             FamilyMessage::Succession(message) => AnyMessage::Succession(message),
-            _ => unreachable!("the simulator knows every message"),
         }
     }
 

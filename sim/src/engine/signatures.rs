@@ -1,12 +1,12 @@
 //! The statement that the sender of a message signed in it, in one form for all kinds of messages.
 
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::agreement::statements::certificate::Vote;
-use conclave_consensus::agreement::statements::prepared::primary;
-use conclave_consensus::common::kind;
-use conclave_consensus::common::membership::Membership;
-use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::digest::Digest;
+use conclave_engines::pbft::message::Message;
+use conclave_protocol::kind;
+use conclave_protocol::membership::Membership;
+use conclave_protocol::statements::certificate::Vote;
+use conclave_protocol::statements::prepared::primary;
+use conclave_protocol::types::ReplicaId;
 
 /// A signed statement. A replica may sign at most one digest for the same epoch, view, sequence and kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -5,13 +5,13 @@
 //! written once, for PBFT's messages, and serve Tendermint through this module. Polkas and view changes have no
 //! counterpart.
 
-use conclave_consensus::agreement::pbft::message::{self as pbft, PrePrepare};
-use conclave_consensus::agreement::tendermint::message::{
+use conclave_engines::pbft::message::{self as pbft, PrePrepare};
+use conclave_engines::tendermint::message::{
     Message, OwnVotes, PRECOMMIT, PREVOTE, PROPOSAL, Precommit, Proposal,
 };
-use conclave_consensus::common::protocols::Protocol;
-use conclave_consensus::common::types::Sequence;
-use conclave_consensus::common::wire;
+use conclave_protocol::protocols::Protocol;
+use conclave_protocol::types::Sequence;
+use conclave_protocol::wire;
 use std::sync::Arc;
 
 /// Decodes a peer's frame without verifying anything, and returns its message in the terms of PBFT.

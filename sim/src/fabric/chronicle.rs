@@ -2,18 +2,18 @@
 //!
 //! The simulated operators read it here. Real ones ask f+1 replicas, as the simulated clients do for the store.
 
-use conclave_consensus::common::membership::{Genesis, Member};
-use conclave_consensus::common::outcome::Outcome;
-use conclave_consensus::common::roster::Roster;
-use conclave_consensus::common::types::{ReplicaId, Sequence};
-use conclave_consensus::common::version::ClusterVersion;
-use conclave_consensus::common::{tagged, wire};
-use conclave_consensus::execution::executor::{Executed, Executor};
-use conclave_consensus::execution::governance::Governance;
-use conclave_consensus::execution::governance::seals::Seals;
-use conclave_consensus::execution::state_machine::StateMachine;
-use conclave_consensus::execution::storage::Storage;
 use conclave_crypto::digest::Digest;
+use conclave_ledger::executor::{Executed, Executor};
+use conclave_ledger::state_machine::StateMachine;
+use conclave_ledger::storage::Storage;
+use conclave_protocol::governance::Governance;
+use conclave_protocol::governance::seals::Seals;
+use conclave_protocol::membership::{Genesis, Member};
+use conclave_protocol::outcome::Outcome;
+use conclave_protocol::roster::Roster;
+use conclave_protocol::types::{ReplicaId, Sequence};
+use conclave_protocol::version::ClusterVersion;
+use conclave_protocol::{tagged, wire};
 use std::collections::BTreeMap;
 
 /// The newest roster and state of governance, and the outcomes that operators wait for.

@@ -2,9 +2,9 @@
 
 use super::End;
 use crate::engine::translation;
-use conclave_consensus::agreement::byzantine::message::Shared;
-use conclave_consensus::agreement::statements::certificate::Statement;
-use conclave_consensus::agreement::tendermint::message::Message;
+use conclave_engines::byzantine::message::Shared;
+use conclave_engines::tendermint::message::Message;
+use conclave_protocol::statements::certificate::Statement;
 
 /// A kind of message that is about one round of one height.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -22,12 +22,12 @@ use crate::fabric::old_frames::OldFrames;
 use crate::fabric::trace::Trace;
 use crate::fabric::uplinks::Uplinks;
 use crate::world::backups::Backups;
-use conclave_consensus::agreement::candidacy::Candidacy;
-use conclave_consensus::clients::receipt::Receipt;
-use conclave_consensus::common::in_flight::Transmission;
-use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::common::types::{Sequence, Timestamp};
 use conclave_crypto::digest::Digest;
+use conclave_protocol::candidacy::Candidacy;
+use conclave_protocol::in_flight::Transmission;
+use conclave_protocol::membership::Genesis;
+use conclave_protocol::receipt::Receipt;
+use conclave_protocol::types::{Sequence, Timestamp};
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::sync::Arc;
@@ -485,9 +485,9 @@ impl Fabric {
 mod tests {
     use super::*;
     use crate::keys;
-    use conclave_consensus::agreement::engine::Engine;
-    use conclave_consensus::agreement::pbft::Pbft;
-    use conclave_consensus::agreement::pbft::message::Message;
+    use conclave_engines::engine::Engine;
+    use conclave_engines::pbft::Pbft;
+    use conclave_engines::pbft::message::Message;
 
     fn fabric() -> Fabric {
         let genesis = Arc::new(keys::genesis(4, 1, Default::default()));

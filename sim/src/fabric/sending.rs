@@ -3,8 +3,8 @@
 use super::uplinks::{Parcel, Uplinks};
 use super::{Channel, Conditions, End, Event, Fabric, Frame, Passing};
 use crate::check::Fact;
-use conclave_consensus::common::in_flight::Transmission;
-use conclave_consensus::common::size::LARGE_BYTES;
+use conclave_protocol::in_flight::Transmission;
+use conclave_protocol::size::LARGE_BYTES;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ impl Fabric {
         self.uplinks.insert(Uplinks::new(bytes_per_ms)).downlink = Some((senders, to));
     }
 
-    /// See [`Links::arriving_bytes`](conclave_consensus::agreement::links::Links::arriving_bytes).
+    /// See [`Links::arriving_bytes`](conclave_engines::links::Links::arriving_bytes).
     #[must_use]
     pub fn arriving_bytes(&self, from: u16, to: u16) -> u64 {
         let real = self.uplinks.as_ref().map_or(0, |it| it.arriving_bytes(from.into(), to.into()));

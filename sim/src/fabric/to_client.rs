@@ -1,10 +1,10 @@
 //! The frames that replicas send to clients, as one type.
 
 use crate::structure::decode;
-use conclave_consensus::clients::frames::client_wire::NodeFrame;
-use conclave_consensus::clients::frames::epoch_wire::{self, Announcement};
-use conclave_consensus::clients::frames::{browse_wire, feed_wire, read_wire};
-use conclave_consensus::common::wire::{self, FRAME_BYTES_MAX};
+use conclave_protocol::frames::client_wire::NodeFrame;
+use conclave_protocol::frames::epoch_wire::{self, Announcement};
+use conclave_protocol::frames::{browse_wire, feed_wire, read_wire};
+use conclave_protocol::wire::{self, FRAME_BYTES_MAX};
 use serde::{Deserialize, Serialize};
 
 /// Any frame that a simulated replica sends to a client.

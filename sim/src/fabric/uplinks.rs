@@ -6,8 +6,8 @@
 //! In some runs the only slow link is one replica's downlink. It takes the place of that replica's uplink here.
 
 use super::{Channel, End, Frame};
-use conclave_consensus::common::in_flight::Transmission;
-use conclave_consensus::common::size::LARGE_BYTES;
+use conclave_protocol::in_flight::Transmission;
+use conclave_protocol::size::LARGE_BYTES;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 

@@ -11,11 +11,11 @@ use crate::node::{Fate, Speed};
 use crate::plan::{Attackers, Fault, Options, Plan};
 use crate::world::backups::Backups;
 use crate::world::{Outcome, World};
-use conclave_consensus::agreement::pbft::Pbft;
-use conclave_consensus::agreement::raft::family::Family;
-use conclave_consensus::agreement::tendermint::Tendermint;
-use conclave_consensus::common::protocols::{Protocol, Relative};
 use conclave_crypto::simulation;
+use conclave_engines::pbft::Pbft;
+use conclave_engines::raft::family::Family;
+use conclave_engines::tendermint::Tendermint;
+use conclave_protocol::protocols::{Protocol, Relative};
 
 /// The events during which the power fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,7 +4,7 @@ use super::{Finding, Hunt, Until, hunt};
 use crate::application::{Counterexample, Workload};
 use crate::check::Violation;
 use crate::run;
-use conclave_consensus::common::protocols::Protocol;
+use conclave_protocol::protocols::Protocol;
 use std::io::Write;
 use std::ops::Range;
 

@@ -2,7 +2,7 @@
 
 use super::{Mistake, SEED, Shape, mistake};
 use crate::world::collusion::{CLIENTS, EVIDENCE, LEDGER};
-use conclave_consensus::common::protocols::Protocol;
+use conclave_protocol::protocols::Protocol;
 
 const fn against(colluders: u16) -> [Shape; 2] {
     let shape = Shape { colluders: Some(colluders), ..SEED };

@@ -4,7 +4,7 @@ use super::{FAULTS, Mistake, Shape, Who, mistake};
 use crate::check::store::{COMPACTED, EVENTS, GOES_ON, LEASES_LAST, PAGES, RESULTS, TOKENS};
 use crate::client::witnesses;
 use crate::plan::Switch;
-use conclave_consensus::common::protocols::Protocol;
+use conclave_protocol::protocols::Protocol;
 
 /// Four replicas whose clients coordinate during faults.
 const FAULTY: Shape = Shape { coordination: Switch::Always, replicas: Some(4), ..FAULTS };

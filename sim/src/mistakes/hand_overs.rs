@@ -8,7 +8,7 @@ use crate::plan::unequal::Unequal::{
     RollingRestart, Transfer,
 };
 use crate::world::unequal::{ALL_VOTE, HANDS_OVER, KEEPS_LEADER, LEADS_FROM_NEAR, NAMED_LEADS};
-use conclave_consensus::common::protocols::Protocol;
+use conclave_protocol::protocols::Protocol;
 
 pub(super) const ALL: &[Mistake] = &[
     mistake(

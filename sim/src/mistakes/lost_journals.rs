@@ -5,7 +5,7 @@ use crate::check::echoes;
 use crate::plan::short::Length;
 use crate::world::adoption::KEPT;
 use crate::world::lost_journals::{OLD_DISKS, REJOIN};
-use conclave_consensus::common::protocols::Protocol;
+use conclave_protocol::protocols::Protocol;
 
 const PBFT: Shape = Shape { lost_journals: true, length: Length::Short, ..FAULTS };
 const TENDERMINT: Shape = Shape { protocol: Protocol::Tendermint, ..PBFT };

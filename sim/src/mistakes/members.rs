@@ -2,7 +2,7 @@
 
 use super::{FAULTS, Mistake, Shape, Who, mistake};
 use crate::plan::Switch;
-use conclave_consensus::common::protocols::Protocol;
+use conclave_protocol::protocols::Protocol;
 
 /// The members change during faults, and nobody lies.
 const FAULTY: Shape = Shape { changes: Switch::Always, ..FAULTS };

@@ -34,7 +34,7 @@ use super::operators::Wish;
 use super::plan::short::Length;
 use super::plan::unequal::Unequal;
 use super::plan::{Attackers, Options, StoryChoice, Switch};
-use conclave_consensus::common::protocols::{Protocol, Relative};
+use conclave_protocol::protocols::{Protocol, Relative};
 
 /// The kind of run that may show a mistake. The seed decides everything that is not fixed here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

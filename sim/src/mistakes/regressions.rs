@@ -4,7 +4,7 @@ use super::{Mistake, Shape, mistake, with};
 use crate::plan::Switch;
 use crate::plan::short::Length;
 use crate::world::slow_links::LIARS_RAISE_NOTHING;
-use conclave_consensus::common::protocols::Protocol;
+use conclave_protocol::protocols::Protocol;
 
 const SPLICED: &[Shape] = &[Shape {
     protocol: Protocol::Tendermint,

@@ -2,8 +2,8 @@
 
 use super::{ELECTIONS, Mistake, Shape, mistake, told};
 use crate::plan::Switch;
-use conclave_consensus::common::protocols::Protocol;
-use conclave_consensus::common::protocols::Relative::{self, Paxos, Vsr, Zab};
+use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::Relative::{self, Paxos, Vsr, Zab};
 
 /// Faults of all kinds, and faults of elections only.
 const fn elections(relative: Relative) -> [Shape; 3] {

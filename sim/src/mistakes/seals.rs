@@ -5,7 +5,7 @@ use super::members::QUIET;
 use super::{Mistake, Shape, Who, mistake};
 use crate::check::seals::NAME;
 use crate::world::seals::{NOT_MISSED, VOTE_NOT_MISSED};
-use conclave_consensus::common::protocols::Protocol;
+use conclave_protocol::protocols::Protocol;
 
 const RULES: &[&str] = &[NAME];
 const MISSED: &[&str] = &[NOT_MISSED];

@@ -5,7 +5,7 @@ use crate::check::copies;
 use crate::client::wiretap::FEW_RESENDS;
 use crate::plan::Switch;
 use crate::world::slow_links::{LIARS_RAISE_NOTHING, OVERLOAD_LEAVES};
-use conclave_consensus::common::protocols::Protocol;
+use conclave_protocol::protocols::Protocol;
 
 const STUCK: &[&str] = &["liveness", "catching up", copies::NAME];
 

@@ -6,7 +6,7 @@ use crate::check::tendermint::turns;
 use crate::plan::Switch;
 use crate::plan::short::Length;
 use crate::story::rounds::{PROMPT, THRIFTY};
-use conclave_consensus::common::protocols::Protocol;
+use conclave_protocol::protocols::Protocol;
 
 const JOURNALED: &str = "votes are journaled";
 const LOCKS: &str = "locks hold";

@@ -8,7 +8,7 @@ use crate::client::witnesses;
 use crate::plan::short::Length;
 use crate::plan::{StoryChoice, Switch};
 use crate::world::browsing;
-use conclave_consensus::common::protocols::Protocol;
+use conclave_protocol::protocols::Protocol;
 
 const PBFT: Shape = Shape {
     changes: Switch::Random,

@@ -8,7 +8,7 @@ use crate::plan::unequal::Unequal::{
 use crate::world::unequal::{
     KEEPS_LEADER, RETURNS_QUICKLY, SHARES_OVERLOAD, TIMEOUTS_RECOVER, USES_CAPACITY,
 };
-use conclave_consensus::common::protocols::Protocol;
+use conclave_protocol::protocols::Protocol;
 
 pub(super) const fn of(unequal: Unequal) -> Shape {
     Shape { unequal: Some(unequal), ..SEED }

@@ -2,7 +2,7 @@
 
 use super::{FAULTS, Mistake, Shape, mistake, told};
 use crate::plan::Switch;
-use conclave_consensus::common::protocols::Protocol;
+use conclave_protocol::protocols::Protocol;
 
 /// The members change during faults.
 const FAULTY: Shape = Shape { protocol: Protocol::Raft, changes: Switch::Always, ..FAULTS };

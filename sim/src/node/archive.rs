@@ -1,7 +1,7 @@
 //! Stands in for a replica's archive, of which agreement sees only that it holds back pruning.
 
-use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::clearance::Clearance;
+use conclave_ledger::clearance::Clearance;
+use conclave_protocol::types::Sequence;
 use std::sync::Arc;
 
 /// The blocks of a segment. Only whole ones are cleared.

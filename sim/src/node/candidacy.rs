@@ -3,9 +3,9 @@
 use super::Node;
 use crate::engine::Simulated;
 use crate::fabric::Fabric;
-use conclave_consensus::agreement::candidacy::Nomination;
-use conclave_consensus::agreement::engine::Engine as _;
-use conclave_consensus::common::types::ReplicaId;
+use conclave_engines::engine::Engine as _;
+use conclave_protocol::candidacy::Nomination;
+use conclave_protocol::types::ReplicaId;
 
 impl<E: Simulated> Node<E> {
     /// Shows the peers its candidacy after a tick.

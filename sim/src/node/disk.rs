@@ -6,19 +6,19 @@
 //! ledger recorded, as it does for the real node.
 
 use conclave_application::host;
-use conclave_consensus::agreement::engine::{JournalKey, Record};
-use conclave_consensus::agreement::replica::JournalWrite;
-use conclave_consensus::agreement::tendermint::record::{POSITION, Position};
-use conclave_consensus::common::protocols::Protocol;
-use conclave_consensus::common::table::{StorageError, Table};
-use conclave_consensus::common::types::Sequence;
-use conclave_consensus::common::wire;
-use conclave_consensus::execution::memory_storage::MemoryStorage;
-use conclave_consensus::execution::state_trie;
-use conclave_consensus::execution::storage::{
+use conclave_consensus::host::journals;
+use conclave_engines::engine::{JournalKey, Record};
+use conclave_engines::replica::JournalWrite;
+use conclave_engines::tendermint::record::{POSITION, Position};
+use conclave_ledger::memory_storage::MemoryStorage;
+use conclave_ledger::state_trie;
+use conclave_ledger::storage::{
     Durability, Entry, Snapshot, Storage, TableReader, Visitor, WriteBatch,
 };
-use conclave_consensus::host::journals;
+use conclave_protocol::protocols::Protocol;
+use conclave_protocol::table::{StorageError, Table};
+use conclave_protocol::types::Sequence;
+use conclave_protocol::wire;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -302,7 +302,7 @@ impl Storage for LedgerDisk {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_consensus::agreement::replica::WriteNumber;
+    use conclave_engines::replica::WriteNumber;
 
     fn write(key: JournalKey) -> JournalWrite {
         let record = Record { key, bytes: vec![1], lazy: false };

@@ -8,17 +8,17 @@ use crate::coverage::observed;
 use crate::engine::{AnyMessage, Simulated, signatures};
 use crate::fabric::{Event, Fabric, Wake};
 use crate::keys;
-use conclave_consensus::agreement::engine::{Engine as _, Input, Reject, To};
-use conclave_consensus::agreement::evidence::Evidence;
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::agreement::raft::family::message::Succession;
-use conclave_consensus::agreement::replica::JournalWrite;
-use conclave_consensus::agreement::{raft, tendermint};
-use conclave_consensus::common::in_flight::Transmission;
-use conclave_consensus::common::types::{ReplicaId, Sequence, Term};
-use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::host::{BackgroundTask, LedgerTask, Offence, ReplicaEvent, ReplicaOutput};
 use conclave_crypto::simulation;
+use conclave_engines::engine::{Engine as _, Input, Reject, To};
+use conclave_engines::pbft::message::Message;
+use conclave_engines::raft::family::message::Succession;
+use conclave_engines::replica::JournalWrite;
+use conclave_engines::{raft, tendermint};
+use conclave_protocol::evidence::Evidence;
+use conclave_protocol::in_flight::Transmission;
+use conclave_protocol::types::{ReplicaId, Sequence, Term};
+use conclave_protocol::version::ClusterVersion;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -315,7 +315,7 @@ impl<E: Simulated> Node<E> {
             }
             ReplicaOutput::Background(BackgroundTask::Evidence(evidence)) => {
                 let (now, culprit) = (fabric.now, evidence.culprit.0);
-                let name = conclave_consensus::agreement::evidence::kind_name(evidence.kind);
+                let name = conclave_protocol::evidence::kind_name(evidence.kind);
                 fabric.trace.line(
                     now,
                     format_args!("r{replica} holds evidence against r{culprit}: {name}"),

@@ -6,15 +6,15 @@ use crate::check::Fact;
 use crate::client::coordination::HEARTBEAT_MS;
 use crate::engine::Simulated;
 use crate::fabric::Fabric;
-use conclave_consensus::clients::frames::feed_wire::Report;
-use conclave_consensus::clients::frames::page_wire::{PageBatch, PageReply};
-use conclave_consensus::common::outcome::Found;
-use conclave_consensus::common::table::StorageError;
-use conclave_consensus::common::types::ClientId;
-use conclave_consensus::execution::ledger::LedgerHandle;
 use conclave_consensus::host::{
     FeedHost, FeedLinks, PagesServed, Paging, RecentChanges, feed_request,
 };
+use conclave_ledger::ledger::LedgerHandle;
+use conclave_protocol::frames::feed_wire::Report;
+use conclave_protocol::frames::page_wire::{PageBatch, PageReply};
+use conclave_protocol::outcome::Found;
+use conclave_protocol::table::StorageError;
+use conclave_protocol::types::ClientId;
 use std::sync::Arc;
 
 /// The feeds of a process.

@@ -1,11 +1,11 @@
 //! The files that an operator keeps in a replica's home, and the replica's standing in the cluster.
 
 use crate::keys;
-use conclave_consensus::common::join::Join;
-use conclave_consensus::common::membership::Member;
-use conclave_consensus::common::version::{ClusterVersion, Consent};
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::signature::Signed;
+use conclave_protocol::join::Join;
+use conclave_protocol::membership::Member;
+use conclave_protocol::version::{ClusterVersion, Consent};
 use std::sync::Arc;
 
 /// Whether an operator runs a replica.

@@ -6,17 +6,17 @@ use crate::check::Fact;
 use crate::coverage::kinds;
 use crate::engine::Simulated;
 use crate::fabric::{Fabric, ToClient};
-use conclave_consensus::agreement::engine::Input;
-use conclave_consensus::clients::frames::client_wire::{NodeFrame, NodeStatus};
-use conclave_consensus::clients::frames::epoch_wire::{EPOCH_ENDS_MAX, ends_frame};
-use conclave_consensus::clients::frames::seal_wire::SealAnnouncement;
-use conclave_consensus::clients::frames::{browse_wire, feed_wire};
-use conclave_consensus::common::message::SignedRequest;
-use conclave_consensus::common::table::StorageError;
-use conclave_consensus::common::types::{ClientId, Sequence};
-use conclave_consensus::common::wire;
 use conclave_consensus::host::{self, IngressOutput, Offence, ReplicaEvent};
 use conclave_crypto::{PublicKey, simulation};
+use conclave_engines::engine::Input;
+use conclave_protocol::frames::client_wire::{NodeFrame, NodeStatus};
+use conclave_protocol::frames::epoch_wire::{EPOCH_ENDS_MAX, ends_frame};
+use conclave_protocol::frames::seal_wire::SealAnnouncement;
+use conclave_protocol::frames::{browse_wire, feed_wire};
+use conclave_protocol::message::SignedRequest;
+use conclave_protocol::table::StorageError;
+use conclave_protocol::types::{ClientId, Sequence};
+use conclave_protocol::wire;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -177,7 +177,7 @@ impl<E: Simulated> Node<E> {
     fn node_status(&self) -> NodeStatus {
         let process = self.process.as_ref().expect("only a running process is asked");
         NodeStatus {
-            replica: conclave_consensus::common::types::ReplicaId(self.id),
+            replica: conclave_protocol::types::ReplicaId(self.id),
             organization: format!("org{}", self.id),
             engine: process.status.clone(),
             height: process.ledger.executor().height(),

@@ -6,27 +6,27 @@ use crate::check::Fact;
 use crate::engine::Simulated;
 use crate::fabric::{Event, Fabric, Wake};
 use crate::structure::decode;
-use conclave_consensus::agreement::engine::{Input, To};
-use conclave_consensus::clients::frames::client_wire::NodeFrame;
-use conclave_consensus::clients::frames::lease_timers::TimerQuery;
-use conclave_consensus::clients::frames::read_batch::{ReadBatch, Results};
-use conclave_consensus::clients::frames::read_wire::{self, Answer, Consistency};
-use conclave_consensus::clients::server::reads::Read;
-use conclave_consensus::common::epoch_chain::EpochChain;
-use conclave_consensus::common::message::{BlockReplies, Change, SignedRequest, results_tree};
-use conclave_consensus::common::outcome::{Found, State};
-use conclave_consensus::common::table::StorageError;
-use conclave_consensus::common::transfer_target::TransferTarget;
-use conclave_consensus::common::types::Sequence;
-use conclave_consensus::common::wire;
-use conclave_consensus::execution::executor::{Executed, Executor};
-use conclave_consensus::execution::kv::KeyValueStore;
-use conclave_consensus::execution::ledger::StoredBlock;
-use conclave_consensus::execution::registry::Registry;
 use conclave_consensus::host::{
     BackgroundTask, EvidenceKeeper, Examined, LedgerNews, LedgerOutput, LedgerTask, Offence,
     ReadOutput, ReadPermission, Recorded, ReplicaEvent,
 };
+use conclave_consensus::server::reads::Read;
+use conclave_engines::engine::{Input, To};
+use conclave_ledger::executor::{Executed, Executor};
+use conclave_ledger::kv::KeyValueStore;
+use conclave_ledger::ledger::StoredBlock;
+use conclave_ledger::registry::Registry;
+use conclave_protocol::epoch_chain::EpochChain;
+use conclave_protocol::frames::client_wire::NodeFrame;
+use conclave_protocol::frames::lease_timers::TimerQuery;
+use conclave_protocol::frames::read_batch::{ReadBatch, Results};
+use conclave_protocol::frames::read_wire::{self, Answer, Consistency};
+use conclave_protocol::message::{BlockReplies, Change, SignedRequest, results_tree};
+use conclave_protocol::outcome::{Found, State};
+use conclave_protocol::table::StorageError;
+use conclave_protocol::transfer_target::TransferTarget;
+use conclave_protocol::types::Sequence;
+use conclave_protocol::wire;
 use std::cell::OnceCell;
 use std::sync::Arc;
 

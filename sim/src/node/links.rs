@@ -1,10 +1,10 @@
 //! The connections of a simulated process to its peers, as its engine sees them.
 
 use crate::fabric::Fabric;
-use conclave_consensus::agreement::candidacy::Candidacy;
-use conclave_consensus::agreement::links::Links;
-use conclave_consensus::common::in_flight::{InFlight, Payload};
-use conclave_consensus::common::types::ReplicaId;
+use conclave_engines::links::Links;
+use conclave_protocol::candidacy::Candidacy;
+use conclave_protocol::in_flight::{InFlight, Payload};
+use conclave_protocol::types::ReplicaId;
 
 /// A connection times out after this many view-change timeouts without a keep-alive, as with a node's defaults.
 const IDLE_TIMEOUTS: u64 = 5;

@@ -4,18 +4,18 @@ use super::{Node, Task};
 use crate::check::Fact;
 use crate::engine::Simulated;
 use crate::fabric::Fabric;
-use conclave_consensus::agreement::engine::Engine as _;
-use conclave_consensus::common::join::Join;
-use conclave_consensus::common::membership::Member;
-use conclave_consensus::common::message::EpochEnd;
-use conclave_consensus::common::roster::Roster;
-use conclave_consensus::common::table::Table;
-use conclave_consensus::common::types::{ClientId, ReplicaId};
-use conclave_consensus::common::version::Consent;
-use conclave_consensus::execution::storage::TableReader;
 use conclave_consensus::host::{LedgerTask, ReplicaEvent};
 use conclave_crypto::PublicKey;
 use conclave_crypto::signature::Signed;
+use conclave_engines::engine::Engine as _;
+use conclave_ledger::storage::TableReader;
+use conclave_protocol::join::Join;
+use conclave_protocol::membership::Member;
+use conclave_protocol::message::EpochEnd;
+use conclave_protocol::roster::Roster;
+use conclave_protocol::table::Table;
+use conclave_protocol::types::{ClientId, ReplicaId};
+use conclave_protocol::version::Consent;
 
 impl<E: Simulated> Node<E> {
     /// The ledger's roster as the engine has it, while it runs.

@@ -4,14 +4,14 @@ use super::Node;
 use super::disk::LedgerDisk;
 use crate::engine::Simulated;
 use crate::fabric::Fabric;
-use conclave_consensus::common::state_trie;
-use conclave_consensus::common::table::Table;
-use conclave_consensus::common::transfer_target::TransferTarget;
-use conclave_consensus::execution::executor::{RebuildError, Replay};
-use conclave_consensus::execution::kv::KeyValueStore;
-use conclave_consensus::execution::ledger::StateAt;
-use conclave_consensus::execution::state_trie::{DirtyLeaf, update};
-use conclave_consensus::execution::storage::{Durability, Storage as _};
+use conclave_ledger::executor::{RebuildError, Replay};
+use conclave_ledger::kv::KeyValueStore;
+use conclave_ledger::ledger::StateAt;
+use conclave_ledger::state_trie::{DirtyLeaf, update};
+use conclave_ledger::storage::{Durability, Storage as _};
+use conclave_protocol::state_trie;
+use conclave_protocol::table::Table;
+use conclave_protocol::transfer_target::TransferTarget;
 use std::sync::Arc;
 
 /// A key that no client uses.

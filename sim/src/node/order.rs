@@ -2,23 +2,23 @@
 //!
 //! A Commit, a Send that waits for all and the like may leave only once every Persist that was emitted before them is
 //! on the disk. They leave in the order in which they were emitted, so that a queue of counts is enough for the check.
-//! The code under test is [`DurabilityGate`](conclave_consensus::agreement::replica::DurabilityGate), which the node uses too.
+//! The code under test is [`DurabilityGate`](conclave_engines::replica::DurabilityGate), which the node uses too.
 
-use conclave_consensus::agreement::candidacy::{Candidacy, TransferRefusal};
-use conclave_consensus::agreement::engine::{
+use conclave_crypto::versions::Capability;
+use conclave_engines::engine::{
     After, DecodeContext, Effect, Engine, HeaderLookup, Input, Record, Reject, SlotStep, ViewStep,
 };
-use conclave_consensus::agreement::links::Links;
-use conclave_consensus::agreement::lost_journals::{EchoOrder, EchoRefusal, EchoState};
-use conclave_consensus::agreement::replica::JournalWrite;
-use conclave_consensus::common::decision::Committed;
-use conclave_consensus::common::engine_status::EngineStatus;
-use conclave_consensus::common::in_flight::Payload;
-use conclave_consensus::common::membership::{Member, Membership};
-use conclave_consensus::common::message::EpochEnd;
-use conclave_consensus::common::types::{ClientId, ReplicaId, Sequence, SessionId};
-use conclave_consensus::common::version::Consent;
-use conclave_crypto::versions::Capability;
+use conclave_engines::links::Links;
+use conclave_engines::lost_journals::{EchoOrder, EchoRefusal, EchoState};
+use conclave_engines::replica::JournalWrite;
+use conclave_protocol::candidacy::{Candidacy, TransferRefusal};
+use conclave_protocol::decision::Committed;
+use conclave_protocol::engine_status::EngineStatus;
+use conclave_protocol::in_flight::Payload;
+use conclave_protocol::membership::{Member, Membership};
+use conclave_protocol::message::EpochEnd;
+use conclave_protocol::types::{ClientId, ReplicaId, Sequence, SessionId};
+use conclave_protocol::version::Consent;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeSet, VecDeque};
 use std::fmt;
@@ -257,10 +257,10 @@ impl<E: fmt::Display> fmt::Display for Counted<E> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_consensus::agreement::engine::{JournalKey, To};
-    use conclave_consensus::agreement::pbft::message::Message;
-    use conclave_consensus::agreement::replica::WriteNumber;
-    use conclave_consensus::common::types::{Epoch, View};
+    use conclave_engines::engine::{JournalKey, To};
+    use conclave_engines::pbft::message::Message;
+    use conclave_engines::replica::WriteNumber;
+    use conclave_protocol::types::{Epoch, View};
 
     fn persist(lazy: bool) -> Record {
         Record { key: JournalKey::Named(1), bytes: Vec::new(), lazy }

@@ -7,13 +7,13 @@ use crate::coverage::kinds;
 use crate::engine::Simulated;
 use crate::fabric::Fabric;
 use crate::keys;
-use conclave_consensus::common::table::StorageError;
-use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::execution::ledger::LedgerHandle;
 use conclave_consensus::host::{
     LedgerTask, Offence, TransferHost, TransferNote, TransferOutput, TransferTask,
 };
-use conclave_consensus::state_sync::TransferMessage;
+use conclave_ledger::ledger::LedgerHandle;
+use conclave_ledger::state_sync::TransferMessage;
+use conclave_protocol::table::StorageError;
+use conclave_protocol::types::ReplicaId;
 use std::sync::Arc;
 
 /// Most steps in a row that a transfer takes without waiting for a peer.

@@ -4,13 +4,13 @@ use super::Operators;
 use super::errand::Step;
 use super::sealer::{Party, force};
 use super::wishes::{decide, organization};
-use conclave_consensus::clients::sealing::Draft;
-use conclave_consensus::common::join::Join;
-use conclave_consensus::execution::governance::Motion;
-use conclave_consensus::execution::governance::extended::Operation;
-use conclave_consensus::execution::governance::seals::Generation;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
+use conclave_protocol::governance::Motion;
+use conclave_protocol::governance::extended::Operation;
+use conclave_protocol::governance::seals::Generation;
+use conclave_protocol::join::Join;
+use conclave_protocol::sealing::Draft;
 
 impl Operators {
     /// The operators accept any denial. `check/governance/seals.rs` says which attempts have to be denied, and which must not be.

@@ -6,11 +6,11 @@ use super::{Operators, Scene, Whom};
 use crate::adversary::history_forgers;
 use crate::engine::Simulated;
 use crate::keys;
-use conclave_consensus::clients::frames::browse_wire::{Query, Reply};
-use conclave_consensus::common::join::Join;
-use conclave_consensus::common::membership::Role;
-use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::execution::governance::{Motion, Operation, Seating};
+use conclave_protocol::frames::browse_wire::{Query, Reply};
+use conclave_protocol::governance::{Motion, Operation, Seating};
+use conclave_protocol::join::Join;
+use conclave_protocol::membership::Role;
+use conclave_protocol::types::ReplicaId;
 
 /// An id that no replica of a simulation has.
 const UNUSED_ID: u16 = 900;

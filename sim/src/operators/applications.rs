@@ -5,11 +5,11 @@ use super::{Operators, Scene};
 use crate::application::{Item, Proposal};
 use crate::engine::Simulated;
 use crate::keys;
-use conclave_consensus::common::applications::Build;
-use conclave_consensus::common::join::Join;
-use conclave_consensus::common::membership::Role;
-use conclave_consensus::execution::governance::{Deploy, Motion, Operation, extended};
 use conclave_crypto::keys::SecretKey;
+use conclave_protocol::applications::Build;
+use conclave_protocol::governance::{Deploy, Motion, Operation, extended};
+use conclave_protocol::join::Join;
+use conclave_protocol::membership::Role;
 
 impl Operators {
     /// Begins the next item of the agenda once the last one has ended, beside all other errands.

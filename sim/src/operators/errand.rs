@@ -6,14 +6,12 @@ use crate::engine::Simulated;
 use crate::fabric::Event;
 use crate::node::home::Standing;
 use crate::random::Random;
-use conclave_consensus::common::join::Join;
-use conclave_consensus::common::roster::Stage;
-use conclave_consensus::common::types::{ClientId, ReplicaId};
-use conclave_consensus::execution::governance::{
-    Closing, Denial, Motion, Operation, Reply, extended,
-};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
+use conclave_protocol::governance::{Closing, Denial, Motion, Operation, Reply, extended};
+use conclave_protocol::join::Join;
+use conclave_protocol::roster::Stage;
+use conclave_protocol::types::{ClientId, ReplicaId};
 use std::collections::VecDeque;
 use std::fmt;
 

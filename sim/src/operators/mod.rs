@@ -25,10 +25,10 @@ use crate::keys;
 use crate::node::Node;
 use crate::plan::members::MemberPlan;
 use crate::random::Random;
-use conclave_consensus::common::quorum::Faults;
-use conclave_consensus::common::roster::Stage;
-use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::keys::SecretKey;
+use conclave_protocol::quorum::Faults;
+use conclave_protocol::roster::Stage;
+use conclave_protocol::types::ReplicaId;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 

@@ -5,14 +5,14 @@ use super::senders::Ticket;
 use crate::fabric::Fabric;
 use crate::keys;
 use crate::random::Random;
-use conclave_consensus::clients::sealing::Draft;
-use conclave_consensus::execution::governance::extended::{Operation, Reply};
-use conclave_consensus::execution::governance::seals::{Generation, Recipient, Seals};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::encryption_key::EncryptionKey;
 use conclave_crypto::envelope::Secret;
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::signature::Signed;
+use conclave_protocol::governance::extended::{Operation, Reply};
+use conclave_protocol::governance::seals::{Generation, Recipient, Seals};
+use conclave_protocol::sealing::Draft;
 use std::sync::Arc;
 
 /// The prefix that is sealed.

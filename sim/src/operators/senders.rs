@@ -5,12 +5,12 @@
 use crate::fabric::Fabric;
 use crate::fabric::chronicle::Chronicle;
 use crate::random::Random;
-use conclave_consensus::clients::frames::client_wire::ClientFrame;
-use conclave_consensus::common::message::{Request, RequestBody, SignedRequest};
-use conclave_consensus::common::outcome::Outcome;
-use conclave_consensus::common::types::{ClientId, RequestNumber, SessionId};
-use conclave_consensus::common::wire;
 use conclave_crypto::keys::SecretKey;
+use conclave_protocol::frames::client_wire::ClientFrame;
+use conclave_protocol::message::{Request, RequestBody, SignedRequest};
+use conclave_protocol::outcome::Outcome;
+use conclave_protocol::types::{ClientId, RequestNumber, SessionId};
+use conclave_protocol::wire;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 

@@ -6,17 +6,17 @@ use crate::adversary::Traitor;
 use crate::engine::Simulated;
 use crate::fabric::Event;
 use crate::{application, keys};
-use conclave_consensus::common::join::{Join, Seat};
-use conclave_consensus::common::kv::Transaction;
-use conclave_consensus::common::kv::call::{Call, LeaseCall, LeaseId};
-use conclave_consensus::common::membership::Role;
-use conclave_consensus::common::types::{ClientId, ReplicaId};
-use conclave_consensus::execution::governance::{
-    FirstKeys, Motion, Operation, RecoveryPart, Seating, extended,
-};
 use conclave_crypto::Digest;
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::signature::Signed;
+use conclave_protocol::governance::{
+    FirstKeys, Motion, Operation, RecoveryPart, Seating, extended,
+};
+use conclave_protocol::join::{Join, Seat};
+use conclave_protocol::kv::Transaction;
+use conclave_protocol::kv::call::{Call, LeaseCall, LeaseId};
+use conclave_protocol::membership::Role;
+use conclave_protocol::types::{ClientId, ReplicaId};
 
 /// The shortest timeout that operators ask for, milliseconds. Shorter ones are only a few ticks long.
 const TIMEOUT_MIN_MS: u64 = 200;

@@ -3,7 +3,7 @@
 use super::{Attackers, Feature, Options, StoryChoice, Switch};
 use crate::adversary::catalogue;
 use crate::story;
-use conclave_consensus::common::protocols::{Protocol, Relative};
+use conclave_protocol::protocols::{Protocol, Relative};
 use std::ops::RangeInclusive;
 
 /// The catalogue's numbers of the attacks on pages, feeds and leases.

@@ -3,7 +3,7 @@
 use super::Fault;
 use crate::random::Random;
 use crate::story::{OF_RAFT, StoryEntry};
-use conclave_consensus::common::membership::Limits;
+use conclave_protocol::membership::Limits;
 
 /// Time before its stop at which a leader is asked to hand over, microseconds.
 const HANDED_OVER: u64 = 30_000;

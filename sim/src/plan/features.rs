@@ -9,7 +9,7 @@ use Feature::{
     NativeApplication, Pruning, Seals, SlowLinks, Splicer, Story, Unequal,
 };
 use clap::ValueEnum;
-use conclave_consensus::common::protocols::Protocol;
+use conclave_protocol::protocols::Protocol;
 
 /// Something that a seed switches on or off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]

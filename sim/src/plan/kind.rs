@@ -1,7 +1,7 @@
 //! The three kinds of runs, and the seeds that a default hunt gives to each.
 
 use super::Options;
-use conclave_consensus::common::protocols::Protocol;
+use conclave_protocol::protocols::Protocol;
 
 /// A default hunt repeats its pattern after so many seeds. Short runs of a cluster come first, and a long one last.
 pub(super) const PERIOD: u64 = 20;

@@ -4,7 +4,7 @@
 
 use super::{Fault, FaultPicker, Options, Plan, crashes};
 use crate::random::Random;
-use conclave_consensus::common::protocols::Protocol;
+use conclave_protocol::protocols::Protocol;
 
 /// Stages after the faults of the seed.
 const STAGES: u64 = 5;

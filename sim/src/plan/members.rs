@@ -8,11 +8,11 @@ use crate::client::Habit;
 use crate::operators::{Abuse, Whom, Wish};
 use crate::random::Random;
 use crate::story;
-use conclave_consensus::common::membership::Limits;
-use conclave_consensus::common::protocols::Protocol;
-use conclave_consensus::common::quorum::Faults;
-use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::common::version::{ClusterVersion, LeftBehind};
+use conclave_protocol::membership::Limits;
+use conclave_protocol::protocols::Protocol;
+use conclave_protocol::quorum::Faults;
+use conclave_protocol::types::ReplicaId;
+use conclave_protocol::version::{ClusterVersion, LeftBehind};
 
 /// Seeds of a thousand with changes in which every replica of the genesis is replaced.
 const RENEWALS_PERMILLE: u64 = 120;

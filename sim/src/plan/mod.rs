@@ -45,10 +45,10 @@ use super::fabric::Conditions;
 use super::node::Speed;
 use super::random::Random;
 use super::story::{self, StoryEntry};
-use conclave_consensus::common::membership::Limits;
-use conclave_consensus::common::protocols::{Protocol, Relative};
-use conclave_consensus::common::quorum::Faults;
-use conclave_consensus::common::retention::Retention;
+use conclave_protocol::membership::Limits;
+use conclave_protocol::protocols::{Protocol, Relative};
+use conclave_protocol::quorum::Faults;
+use conclave_protocol::retention::Retention;
 
 /// Everything that a seed decides before the run.
 pub struct Plan {

@@ -8,7 +8,7 @@ use crate::operators::Wish;
 use crate::random::Random;
 use crate::story::{self, StoryEntry};
 use clap::ValueEnum;
-use conclave_consensus::common::protocols::{Algorithm, Protocol, Relative};
+use conclave_protocol::protocols::{Algorithm, Protocol, Relative};
 
 /// Whether runs have a feature.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]

@@ -2,7 +2,7 @@
 
 use super::{Fault, Plan};
 use crate::random::Random;
-use conclave_consensus::common::retention::Retention;
+use conclave_protocol::retention::Retention;
 
 /// Replicas of a thousand that keep all blocks while the others prune.
 const ARCHIVES_PERMILLE: u64 = 100;

@@ -6,7 +6,7 @@ use super::{Attackers, Fault, Feature, Options, Plan};
 use crate::adversary::{self, Make, repeater};
 use crate::client::Habit;
 use crate::random::Random;
-use conclave_consensus::common::membership::Limits;
+use conclave_protocol::membership::Limits;
 
 /// The requests of all clients together, before a story or a change asks for more.
 const REQUESTS: u64 = 12;

@@ -8,8 +8,8 @@ use super::short::Length;
 use super::{Attackers, Fault, Options, Plan};
 use crate::client::{Habit, Load};
 use crate::random::Random;
-use conclave_consensus::common::membership::Limits;
-use conclave_consensus::common::protocols::Protocol;
+use conclave_protocol::membership::Limits;
+use conclave_protocol::protocols::Protocol;
 
 /// The liars of such a seed, if it has one.
 const LIARS: [&str; 4] = ["dripper", "withholder", "large-forwarder", "silent-primary"];

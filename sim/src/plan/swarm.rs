@@ -17,7 +17,7 @@ use crate::operators::{Whom, Wish};
 use crate::random::Random;
 use crate::story;
 use clap::ValueEnum;
-use conclave_consensus::common::protocols::Protocol;
+use conclave_protocol::protocols::Protocol;
 
 /// A seed multiplies the chances of all features by one of these.
 const DENSITIES: [u64; 5] = [0, 1, 1, 1, 3];

@@ -6,8 +6,8 @@ use crate::client::{Habit, Load};
 use crate::fabric::Conditions;
 use crate::random::Random;
 use clap::ValueEnum;
-use conclave_consensus::common::membership::Limits;
-use conclave_consensus::common::protocols::Protocol;
+use conclave_protocol::membership::Limits;
+use conclave_protocol::protocols::Protocol;
 
 pub(crate) const SECOND: u64 = 1_000_000;
 

@@ -1,11 +1,11 @@
 //! Requests and results in words, for traces and violations.
 
 use crate::structure::decode;
-use conclave_consensus::common::applications;
-use conclave_consensus::common::authorize::Sender;
-use conclave_consensus::common::kv::{self, call};
-use conclave_consensus::common::message::SignedRequest;
-use conclave_consensus::execution::governance::{self, extended};
+use conclave_protocol::applications;
+use conclave_protocol::authorize::Sender;
+use conclave_protocol::governance::{self, extended};
+use conclave_protocol::kv::{self, call};
+use conclave_protocol::message::SignedRequest;
 
 /// The characters of a request or a result that are shown.
 const SHOWN_MAX: usize = 800;

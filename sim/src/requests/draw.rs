@@ -6,12 +6,12 @@
 use super::ledger::Ledger;
 use crate::keys;
 use crate::random::Random;
-use conclave_consensus::common::join::{Join, Seat};
-use conclave_consensus::common::membership::{ClientEntry, Member, Role};
-use conclave_consensus::common::types::{ClientId, ReplicaId};
-use conclave_consensus::execution::governance::Governance;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
+use conclave_protocol::governance::Governance;
+use conclave_protocol::join::{Join, Seat};
+use conclave_protocol::membership::{ClientEntry, Member, Role};
+use conclave_protocol::types::{ClientId, ReplicaId};
 use std::sync::LazyLock;
 
 /// The clients of the genesis.

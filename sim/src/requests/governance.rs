@@ -3,15 +3,13 @@
 use super::draw::{Draw, Drawn, PREFIXES, ROLES};
 use crate::keys;
 use crate::random::Random;
-use conclave_consensus::common::membership::Member;
-use conclave_consensus::common::message::{BlockHeader, Change};
-use conclave_consensus::common::version::{ClusterVersion, Consent, LeftBehind, Switch};
-use conclave_consensus::execution::governance::extended::{self, LimitedClient};
-use conclave_consensus::execution::governance::{
-    FirstKeys, Motion, Notice, Operation, RecoveryPart, Seating,
-};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
+use conclave_protocol::governance::extended::{self, LimitedClient};
+use conclave_protocol::governance::{FirstKeys, Motion, Notice, Operation, RecoveryPart, Seating};
+use conclave_protocol::membership::Member;
+use conclave_protocol::message::{BlockHeader, Change};
+use conclave_protocol::version::{ClusterVersion, Consent, LeftBehind, Switch};
 
 /// The limits that owners propose. None is below that of the genesis, by which the application's model runs.
 const LIMITS: [(&str, u64); 9] = [

@@ -33,9 +33,9 @@ use crate::application::Workload;
 use crate::keys;
 use crate::random::Random;
 use crate::world::Outcome;
-use conclave_consensus::common::membership::{Genesis, Limits};
-use conclave_consensus::common::protocols::Protocol;
-use conclave_consensus::execution::governance::DAY_MS;
+use conclave_protocol::governance::DAY_MS;
+use conclave_protocol::membership::{Genesis, Limits};
+use conclave_protocol::protocols::Protocol;
 use std::io::Write;
 
 /// The blocks of a run.

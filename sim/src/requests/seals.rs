@@ -4,16 +4,16 @@ use super::draw::{Draw, Drawn};
 use crate::check::seals::OF_APPLICATION;
 use crate::keys;
 use crate::operators::sealer::{Party, force};
-use conclave_consensus::clients::sealing::Draft;
-use conclave_consensus::common::types::ClientId;
-use conclave_consensus::execution::governance::extended::Operation;
-use conclave_consensus::execution::governance::seals::{
-    GENERATIONS_MAX, Generation, RECIPIENTS_MAX, Recipient,
-};
-use conclave_consensus::execution::registry::stored_generation;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::encryption_key::wrap_bytes;
 use conclave_crypto::signature::{Signable, Signed};
+use conclave_ledger::registry::stored_generation;
+use conclave_protocol::governance::extended::Operation;
+use conclave_protocol::governance::seals::{
+    GENERATIONS_MAX, Generation, RECIPIENTS_MAX, Recipient,
+};
+use conclave_protocol::sealing::Draft;
+use conclave_protocol::types::ClientId;
 use std::sync::LazyLock;
 
 const PREFIXES: [&str; 7] = ["a/s/", "a/s/", "a/s/k", "a/t/", "b/r/", "b/s/", "d/"];

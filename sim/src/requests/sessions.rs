@@ -4,10 +4,10 @@ use super::ledger::Ledger;
 use crate::keys;
 use crate::random::Random;
 use crate::structure::decode;
-use conclave_consensus::common::message::{Request, RequestBody, SignedRequest};
-use conclave_consensus::common::outcome::{Outcome, Refusal};
-use conclave_consensus::common::types::{ClientId, RequestNumber, SessionId};
-use conclave_consensus::execution::executor::Executed;
+use conclave_ledger::executor::Executed;
+use conclave_protocol::message::{Request, RequestBody, SignedRequest};
+use conclave_protocol::outcome::{Outcome, Refusal};
+use conclave_protocol::types::{ClientId, RequestNumber, SessionId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

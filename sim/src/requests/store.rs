@@ -1,13 +1,13 @@
 //! The forms of transactions, store calls and votes on leases.
 
 use super::draw::{Draw, Drawn, PREFIXES};
-use conclave_consensus::common::kv::call::{
+use conclave_crypto::envelope::{Opening, Secret};
+use conclave_protocol::kv::call::{
     Call, Compare, Delete, KeyRange, LeaseCall, LeaseId, Op, Put, PutLease, Range, Revision,
     SortBy, Target, Txn,
 };
-use conclave_consensus::common::kv::lease_vote::Vote;
-use conclave_consensus::common::kv::{self, Operation, Relation, Transaction};
-use conclave_crypto::envelope::{Opening, Secret};
+use conclave_protocol::kv::lease_vote::Vote;
+use conclave_protocol::kv::{self, Operation, Relation, Transaction};
 
 /// They lie within, beside and at the edges of the prefixes of clients, seals and applications.
 const KEYS: [&str; 14] = [
@@ -83,7 +83,7 @@ impl Draw<'_> {
     }
 
     fn transaction(&mut self, prefix: &[u8]) -> Transaction {
-        use conclave_consensus::common::kv::Target::{CreateRevision, ModRevision, Value, Version};
+        use conclave_protocol::kv::Target::{CreateRevision, ModRevision, Value, Version};
         let compare = |it: &mut Self| {
             let targets = [Value(it.value()), CreateRevision(0), ModRevision(0), Version(1)];
             kv::Compare {

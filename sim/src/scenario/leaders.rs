@@ -6,7 +6,7 @@ use super::raft::{ask, crash, cut, part};
 use super::script::{ClusterView, Step, Then};
 use super::{PLAIN, Scenario, TIMEOUT_MS, play_script};
 use crate::plan::Fault;
-use conclave_consensus::common::protocols::{Algorithm, Protocol};
+use conclave_protocol::protocols::{Algorithm, Protocol};
 use std::fmt::Write as _;
 
 /// The election timeout of a scenario, milliseconds.

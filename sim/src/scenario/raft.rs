@@ -4,7 +4,7 @@ use super::script::{ClusterView, LONG, Step, Then};
 use super::{Election, PLAIN, Scenario};
 use crate::fabric::End;
 use crate::plan::Fault;
-use conclave_consensus::common::protocols::Protocol;
+use conclave_protocol::protocols::Protocol;
 
 /// The settings of scenarios of Raft.
 const RAFT: Scenario = Scenario { replicas: 5, protocol: Protocol::Raft, ..PLAIN };

@@ -4,7 +4,7 @@ use super::raft::{ask, crash, cut, slow};
 use super::script::{ClusterView, Then};
 use super::{PLAIN, Scenario};
 use crate::plan::Fault;
-use conclave_consensus::common::protocols::{Protocol, Relative};
+use conclave_protocol::protocols::{Protocol, Relative};
 
 const PAXOS: Scenario =
     Scenario { replicas: 3, protocol: Protocol::Raft, relative: Some(Relative::Paxos), ..PLAIN };

@@ -4,7 +4,7 @@ use super::{PLAIN, Scenario};
 use crate::fabric::End;
 use crate::fabric::losses::{Losses, Lost};
 use crate::plan::Fault;
-use conclave_consensus::common::protocols::Protocol;
+use conclave_protocol::protocols::Protocol;
 
 const TENDERMINT: Scenario = Scenario { protocol: Protocol::Tendermint, ..PLAIN };
 

@@ -5,8 +5,8 @@ use super::{INTERVAL, Next, Story, StoryEntry, Tell, ask, cut_off};
 use crate::node::Node;
 use crate::plan::Fault;
 use crate::random::Random;
-use conclave_consensus::common::types::Sequence;
 use conclave_crypto::digest::Digest;
+use conclave_protocol::types::Sequence;
 
 pub(super) const TALE: StoryEntry = StoryEntry {
     name: "damage-below-a-gap",

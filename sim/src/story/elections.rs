@@ -6,8 +6,8 @@ use super::{Next, Story, StoryEntry, Tell, ask};
 use crate::node::Node;
 use crate::plan::Fault;
 use crate::random::Random;
-use conclave_consensus::agreement::raft::family::Family;
-use conclave_consensus::common::engine_status::ReplicaRole;
+use conclave_engines::raft::family::Family;
+use conclave_protocol::engine_status::ReplicaRole;
 
 pub(super) const TALE: StoryEntry = StoryEntry {
     name: "elections",

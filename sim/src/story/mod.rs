@@ -24,10 +24,10 @@ use super::engine::Simulated;
 use super::node::Node;
 use super::plan::{Fault, Feature};
 use super::random::Random;
-use conclave_consensus::agreement::pbft::Pbft;
-use conclave_consensus::agreement::raft::family::Family;
-use conclave_consensus::agreement::tendermint::Tendermint;
-use conclave_consensus::common::protocols::Protocol;
+use conclave_engines::pbft::Pbft;
+use conclave_engines::raft::family::Family;
+use conclave_engines::tendermint::Tendermint;
+use conclave_protocol::protocols::Protocol;
 
 /// The next move of a story.
 #[derive(Debug)]

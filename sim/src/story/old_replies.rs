@@ -7,10 +7,10 @@ use super::figure_8::{ANSWERED, LONGEST, crash, cut, leader};
 use super::{Next, Story, StoryEntry, Tell, ask};
 use crate::node::Node;
 use crate::plan::Fault;
-use conclave_consensus::agreement::raft::Position;
-use conclave_consensus::agreement::raft::family::Family;
-use conclave_consensus::common::engine_status::ReplicaRole;
-use conclave_consensus::common::types::Sequence;
+use conclave_engines::raft::family::Family;
+use conclave_engines::raft::message::Position;
+use conclave_protocol::engine_status::ReplicaRole;
+use conclave_protocol::types::Sequence;
 
 pub(super) const TALE: StoryEntry = StoryEntry {
     name: "old-replies",

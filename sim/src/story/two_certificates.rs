@@ -8,7 +8,7 @@ use super::{Next, Story, StoryEntry, Tell, ask, cut_off};
 use crate::fabric::Votes;
 use crate::node::Node;
 use crate::plan::Fault;
-use conclave_consensus::common::types::Sequence;
+use conclave_protocol::types::Sequence;
 
 pub(super) const TALE: StoryEntry = StoryEntry {
     name: "two-certificates",
@@ -50,7 +50,7 @@ fn roles(nodes: &[Node]) -> Option<Roles> {
     let first = nodes.first()?.status()?;
     let (epoch, view, primary) = (first.epoch, first.view, first.primary?.0);
     let ready = |node: &Node| {
-        let here = |it: &conclave_consensus::common::engine_status::EngineStatus| {
+        let here = |it: &conclave_protocol::engine_status::EngineStatus| {
             it.normal && (it.epoch, it.view) == (epoch, view)
         };
         !node.is_faulty()

@@ -10,7 +10,7 @@
 //! - One that equals another if the twins of a pair swap names. Twins begin alike, so that both have the same course.
 
 use crate::random::Random;
-use conclave_consensus::common::quorum::Faults;
+use conclave_protocol::quorum::Faults;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;

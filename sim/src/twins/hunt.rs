@@ -4,7 +4,7 @@ use super::choice::{Scenario, Space};
 use super::play;
 use crate::check::Violation;
 use crate::random::Random;
-use conclave_consensus::common::protocols::Protocol;
+use conclave_protocol::protocols::Protocol;
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 

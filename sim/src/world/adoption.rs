@@ -10,11 +10,11 @@ use crate::check::raft::Log;
 use crate::engine::Simulated;
 use crate::node::Node;
 use crate::node::home::Standing;
-use conclave_consensus::agreement::raft::{Adopted, Raft};
-use conclave_consensus::common::commit_proof::verify_proof;
-use conclave_consensus::common::membership::Member;
-use conclave_consensus::common::types::{ReplicaId, Sequence};
 use conclave_crypto::reached;
+use conclave_engines::raft::{Adopted, Raft};
+use conclave_protocol::commit_proof::verify_proof;
+use conclave_protocol::membership::Member;
+use conclave_protocol::types::{ReplicaId, Sequence};
 
 /// The name of the property that adoption keeps each block of a surviving ledger, or is refused because of such a block.
 pub(crate) const KEPT: &str = "a surviving block is kept";

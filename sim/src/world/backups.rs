@@ -6,12 +6,12 @@ use crate::fabric::Fabric;
 use crate::node::Node;
 use crate::node::disk::LedgerDisk;
 use crate::random::Random;
-use conclave_consensus::common::transfer_target::TransferTarget;
-use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::execution::ledger::{LedgerHandle, StateAt};
-use conclave_consensus::execution::snapshot_file::{self, SnapshotWriter};
 use conclave_consensus::host::restoring;
 use conclave_crypto::digest::Digest;
+use conclave_ledger::ledger::{LedgerHandle, StateAt};
+use conclave_ledger::snapshot_file::{self, SnapshotWriter};
+use conclave_protocol::transfer_target::TransferTarget;
+use conclave_protocol::types::ReplicaId;
 use std::sync::Arc;
 
 /// Runs of a thousand in which a lost ledger is restored from a snapshot.

@@ -14,17 +14,17 @@ use crate::fabric::Fabric;
 use crate::keys;
 use crate::node::Node;
 use crate::random::Random;
-use conclave_consensus::clients::client::header_claims::{HeaderClaims, Mark, MarkedHeader};
-use conclave_consensus::clients::frames::browse_wire::{Entry, Query, Reply};
-use conclave_consensus::clients::receipt::Receipt;
-use conclave_consensus::clients::server::browse_server::BrowseServer;
-use conclave_consensus::common::epoch_chain::{EpochChain, EpochLink};
-use conclave_consensus::common::membership::{Genesis, Member};
-use conclave_consensus::common::message::BlockHeader;
-use conclave_consensus::common::state_proof::ProvenState;
-use conclave_consensus::common::types::{ClientId, Epoch, RequestPosition, Sequence, Timestamp};
+use conclave_client_core::header_claims::{HeaderClaims, Mark, MarkedHeader};
+use conclave_consensus::server::browse_server::BrowseServer;
 use conclave_crypto::reached;
 use conclave_crypto::signature::Signature;
+use conclave_protocol::epoch_chain::{EpochChain, EpochLink};
+use conclave_protocol::frames::browse_wire::{Entry, Query, Reply};
+use conclave_protocol::membership::{Genesis, Member};
+use conclave_protocol::message::BlockHeader;
+use conclave_protocol::receipt::Receipt;
+use conclave_protocol::state_proof::ProvenState;
+use conclave_protocol::types::{ClientId, Epoch, RequestPosition, Sequence, Timestamp};
 
 /// The name of the property that the visits check.
 pub(crate) const NAME: &str = "proven means true";

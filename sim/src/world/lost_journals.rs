@@ -15,10 +15,10 @@ use crate::node::{ExecutionCost, Loss, Node};
 use crate::plan::Fault;
 use crate::plan::lost_journals::LossPlan;
 use crate::random::Random;
-use conclave_consensus::agreement::lost_journals::EchoOrder;
-use conclave_consensus::agreement::statements::certificate::Statement;
-use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::reached;
+use conclave_engines::lost_journals::EchoOrder;
+use conclave_protocol::statements::certificate::Statement;
+use conclave_protocol::types::ReplicaId;
 use std::collections::BTreeMap;
 
 /// The name of the property that a quorum votes again.

@@ -12,15 +12,15 @@ use crate::operators::{Operators, Scene};
 use crate::plan::Fault;
 use crate::plan::members::{MemberPlan, Upgrade};
 use crate::random::Random;
-use conclave_consensus::clients::frames::client_wire::ClientFrame;
-use conclave_consensus::common::engine_status::ReplicaRole;
-use conclave_consensus::common::join::Join;
-use conclave_consensus::common::membership::Member;
-use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::common::version::{ClusterVersion, Consent, LeftBehind};
-use conclave_consensus::common::wire;
 use conclave_crypto::PublicKey;
 use conclave_crypto::signature::Signed;
+use conclave_protocol::engine_status::ReplicaRole;
+use conclave_protocol::frames::client_wire::ClientFrame;
+use conclave_protocol::join::Join;
+use conclave_protocol::membership::Member;
+use conclave_protocol::types::ReplicaId;
+use conclave_protocol::version::{ClusterVersion, Consent, LeftBehind};
+use conclave_protocol::wire;
 use std::collections::BTreeSet;
 
 /// Time between two turns of the operators and the transports, microseconds.

@@ -10,17 +10,15 @@ use crate::engine::Simulated;
 use crate::keys;
 use crate::node::Node;
 use crate::random::Random;
-use conclave_consensus::clients::client::header_chain::HeaderChain;
-use conclave_consensus::clients::frames::browse_wire::{Query, Reply};
-use conclave_consensus::clients::receipt::{
-    AnyReceipt, CertifiedReceipt, Facts, Receipt, ValueProof,
-};
-use conclave_consensus::common::epoch_chain::EpochChain;
-use conclave_consensus::common::state_proof::{ProvenState, RowName, StateProof};
-use conclave_consensus::common::table::Table;
-use conclave_consensus::common::tagged;
-use conclave_consensus::common::types::Sequence;
+use conclave_client_core::header_chain::HeaderChain;
 use conclave_crypto::reached;
+use conclave_protocol::epoch_chain::EpochChain;
+use conclave_protocol::frames::browse_wire::{Query, Reply};
+use conclave_protocol::receipt::{AnyReceipt, CertifiedReceipt, Facts, Receipt, ValueProof};
+use conclave_protocol::state_proof::{ProvenState, RowName, StateProof};
+use conclave_protocol::table::Table;
+use conclave_protocol::tagged;
+use conclave_protocol::types::Sequence;
 
 /// The states that are kept, to be offered again when they are old.
 const STATES_MAX: usize = 8;

@@ -5,7 +5,7 @@ use super::World;
 use crate::client::Client;
 use crate::engine::Simulated;
 use crate::node::Node;
-use conclave_consensus::common::protocols::Protocol;
+use conclave_protocol::protocols::Protocol;
 
 /// The longest time for which a change may keep the ledger from growing while a request waits, microseconds.
 const PAUSE_MAX: u64 = 300_000;

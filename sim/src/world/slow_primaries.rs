@@ -48,8 +48,8 @@ impl SlowPrimaries {
 mod tests {
     use super::*;
     use crate::world::genesis;
-    use conclave_consensus::agreement::pbft::Pbft;
-    use conclave_consensus::common::membership::Limits;
+    use conclave_engines::pbft::Pbft;
+    use conclave_protocol::membership::Limits;
 
     const SECOND: u64 = 1_000_000;
 

@@ -6,9 +6,9 @@ use crate::engine::Simulated;
 use crate::fabric::Event;
 use crate::node::{Node, Speed};
 use crate::plan::{Fault, rare};
-use conclave_consensus::common::engine_status::EngineStatus;
-use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::execution::executor::RebuildError;
+use conclave_ledger::executor::RebuildError;
+use conclave_protocol::engine_status::EngineStatus;
+use conclave_protocol::types::ReplicaId;
 
 impl<E: Simulated> World<E> {
     /// Causes a fault.

@@ -8,7 +8,7 @@ use crate::plan::unequal::{
     DELAY, FAR_DELAY, NOMINATES_LATE, OVERLOAD_ENDS, OVERSEAS, RETURNS, SECOND, SETTLED,
     SLOW_BYTES_PER_MS, Unequal,
 };
-use conclave_consensus::common::protocols::Protocol;
+use conclave_protocol::protocols::Protocol;
 use std::ops::Range;
 
 /// The names of the properties.

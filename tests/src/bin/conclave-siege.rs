@@ -4,7 +4,7 @@
 
 use clap::{Parser, Subcommand};
 use conclave_client::text::parse_duration;
-use conclave_consensus::common::protocols::{Algorithm, Protocol};
+use conclave_protocol::protocols::{Algorithm, Protocol};
 use conclave_tests::siege::{self, Flood, Order, Report, Station};
 use conclave_tests::traitor::Attack;
 use conclave_tests::{history, linearizable, print_line};

@@ -1,7 +1,7 @@
 //! Calls of applications and their results.
 
 use super::Verdict;
-use conclave_consensus::common::applications::{Answer, Failure, Kind, Request, Write};
+use conclave_protocol::applications::{Answer, Failure, Kind, Request, Write};
 
 pub(super) fn requests() -> Vec<Vec<u8>> {
     let request = |kind| Request { kind, application: "bank", json: r#"{"to":"acme"}"# }.encode();

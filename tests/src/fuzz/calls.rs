@@ -1,8 +1,8 @@
 //! Calls and their results, whose decoders are written by hand.
 
 use super::Verdict;
-use conclave_consensus::common::kv::Relation;
-use conclave_consensus::common::kv::call::{
+use conclave_protocol::kv::Relation;
+use conclave_protocol::kv::call::{
     Call, CallError, Compare, Delete, Entry, Implied, KeyRange, LeaseCall, LeaseId, Op, OpResult,
     Put, PutResult, Range, RangeResult, Reply, Response, Revision, Target, Txn, TxnResult,
 };

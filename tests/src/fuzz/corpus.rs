@@ -1,35 +1,33 @@
 //! A cluster's keys, and valid messages of every kind signed with them.
 
 use super::proofs::state_proof;
-use conclave_consensus::agreement::byzantine::message::{Decided, Report};
-use conclave_consensus::agreement::evidence::{Evidence, EvidenceFile};
-use conclave_consensus::agreement::pbft::message::{Message, OwnVotes, PrePrepare};
-use conclave_consensus::agreement::statements::certificate::{CommitCertificate, Statement, Vote};
-use conclave_consensus::agreement::statements::prepared::PreparedCertificate;
-use conclave_consensus::agreement::statements::view_change::{NewView, Sealed, ViewChange};
-use conclave_consensus::clients::frames::browse_wire::{Entry, PageEnd, Query, Reply};
-use conclave_consensus::clients::frames::client_wire::{ClientFrame, NodeFrame};
-use conclave_consensus::clients::receipt::{Proof, ProvenBlock, Receipt};
-use conclave_consensus::common::bundle::Salts;
-use conclave_consensus::common::kv::{Answer, OperationResult, Transaction};
-use conclave_consensus::common::membership::{
-    ClientEntry, Genesis, Limits, Member, Membership, Role,
-};
-use conclave_consensus::common::message::{
-    Attestation, Batch, BlockHeader, BlockReplies, BlockResult, Change, Checkpoint,
-    CheckpointCertificate, CheckpointVote, Rejoin, Request, RequestBody, ResultEntry,
-    SignedRequest, result_leaf,
-};
-use conclave_consensus::common::outcome::{Outcome, Refusal};
-use conclave_consensus::common::types::{
-    Epoch, ReplicaId, RequestNumber, RequestPosition, Sequence, SessionId, Timestamp, View,
-};
-use conclave_consensus::common::{kind, wire};
-use conclave_consensus::execution::ledger::StoredBlock;
 use conclave_crypto::digest::{Digest, digest};
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::merkle::MerkleTree;
 use conclave_crypto::signature::{Signable, Signature, Signed};
+use conclave_engines::byzantine::message::{Decided, Report};
+use conclave_engines::pbft::message::{Message, OwnVotes, PrePrepare};
+use conclave_ledger::ledger::StoredBlock;
+use conclave_protocol::bundle::Salts;
+use conclave_protocol::evidence::{Evidence, EvidenceFile};
+use conclave_protocol::frames::browse_wire::{Entry, PageEnd, Query, Reply};
+use conclave_protocol::frames::client_wire::{ClientFrame, NodeFrame};
+use conclave_protocol::kv::{Answer, OperationResult, Transaction};
+use conclave_protocol::membership::{ClientEntry, Genesis, Limits, Member, Membership, Role};
+use conclave_protocol::message::{
+    Attestation, Batch, BlockHeader, BlockReplies, BlockResult, Change, Checkpoint,
+    CheckpointCertificate, CheckpointVote, Rejoin, Request, RequestBody, ResultEntry,
+    SignedRequest, result_leaf,
+};
+use conclave_protocol::outcome::{Outcome, Refusal};
+use conclave_protocol::receipt::{Proof, ProvenBlock, Receipt};
+use conclave_protocol::statements::certificate::{CommitCertificate, Statement, Vote};
+use conclave_protocol::statements::prepared::PreparedCertificate;
+use conclave_protocol::statements::view_change::{NewView, Sealed, ViewChange};
+use conclave_protocol::types::{
+    Epoch, ReplicaId, RequestNumber, RequestPosition, Sequence, SessionId, Timestamp, View,
+};
+use conclave_protocol::{kind, wire};
 use std::sync::Arc;
 
 pub(super) const NOW: Timestamp = Timestamp(1_700_000_000_000);

@@ -24,7 +24,7 @@ mod tokens;
 
 pub use targets::{Target, targets};
 
-use conclave_consensus::common::wire;
+use conclave_protocol::wire;
 use mutate::Mutator;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};

@@ -1,11 +1,11 @@
 //! Queries about the past, and their replies.
 
 use super::corpus::{Maker, NOW};
-use conclave_consensus::clients::frames::past_wire::{Query, Reply};
-use conclave_consensus::common::kv::call::KeyRange;
-use conclave_consensus::common::past::{Cursor, Page, Place, Selection};
-use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::past::changes_in;
+use conclave_ledger::past::changes_in;
+use conclave_protocol::frames::past_wire::{Query, Reply};
+use conclave_protocol::kv::call::KeyRange;
+use conclave_protocol::past::{Cursor, Page, Place, Selection};
+use conclave_protocol::types::Sequence;
 
 pub(super) fn queries() -> Vec<Query> {
     let (keys, at) = (KeyRange::prefix("key"), Sequence(7));

@@ -2,11 +2,11 @@
 //! the signatures.
 
 use super::{Target, Verdict};
-use conclave_consensus::clients::receipt::AnyReceipt;
-use conclave_consensus::common::epoch_chain::EpochChain;
-use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::common::state_proof::{RowName, RowProof, StateProof};
-use conclave_consensus::common::wire;
+use conclave_protocol::epoch_chain::EpochChain;
+use conclave_protocol::membership::Genesis;
+use conclave_protocol::receipt::AnyReceipt;
+use conclave_protocol::state_proof::{RowName, RowProof, StateProof};
+use conclave_protocol::wire;
 use std::path::Path;
 
 const ATTESTED: &str = include_str!("../../vectors/valid/attested.json");

@@ -5,17 +5,17 @@ use super::corpus::{NOW, key};
 use super::snapshots::unsigned_genesis;
 use super::targets::Target;
 use conclave_archive::Segment;
-use conclave_consensus::common::decision::Committed;
-use conclave_consensus::common::epoch_chain::EpochChain;
-use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::common::message::{Batch, Request, RequestBody, SignedRequest};
-use conclave_consensus::common::state_proof::RowName;
-use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence};
-use conclave_consensus::common::wire;
-use conclave_consensus::execution::executor::Executor;
-use conclave_consensus::execution::kv::KeyValueStore;
-use conclave_consensus::execution::memory_storage::MemoryStorage;
 use conclave_crypto::digest::digest;
+use conclave_ledger::executor::Executor;
+use conclave_ledger::kv::KeyValueStore;
+use conclave_ledger::memory_storage::MemoryStorage;
+use conclave_protocol::decision::Committed;
+use conclave_protocol::epoch_chain::EpochChain;
+use conclave_protocol::membership::Genesis;
+use conclave_protocol::message::{Batch, Request, RequestBody, SignedRequest};
+use conclave_protocol::state_proof::RowName;
+use conclave_protocol::types::{Epoch, ReplicaId, Sequence};
+use conclave_protocol::wire;
 use std::sync::Arc;
 
 /// The height of the seed's last block. Its first is 1.

@@ -2,15 +2,15 @@
 
 use super::Verdict;
 use super::corpus::{NOW, genesis, key};
-use conclave_consensus::common::decision::Committed;
-use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::common::message::Batch;
-use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence};
-use conclave_consensus::execution::executor::Executor;
-use conclave_consensus::execution::kv::KeyValueStore;
-use conclave_consensus::execution::memory_storage::MemoryStorage;
-use conclave_consensus::execution::snapshot_file::{SnapshotWriter, restore};
 use conclave_crypto::digest::{Digest, digest};
+use conclave_ledger::executor::Executor;
+use conclave_ledger::kv::KeyValueStore;
+use conclave_ledger::memory_storage::MemoryStorage;
+use conclave_ledger::snapshot_file::{SnapshotWriter, restore};
+use conclave_protocol::decision::Committed;
+use conclave_protocol::membership::Genesis;
+use conclave_protocol::message::Batch;
+use conclave_protocol::types::{Epoch, ReplicaId, Sequence};
 use std::sync::Arc;
 
 /// The bytes before the first record.

@@ -5,37 +5,35 @@ use super::{Verdict, applications, segments, snapshots};
 use conclave_config::genesis::text::render;
 use conclave_config::home::client_config::ClientConfig;
 use conclave_config::home::node_config::NodeConfig;
-use conclave_consensus::agreement::byzantine::EngineConfig;
-use conclave_consensus::agreement::engine::{
-    DecodeContext, Effect, Engine, Input, JournalKey, Record,
-};
-use conclave_consensus::agreement::evidence::EvidenceFile;
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::agreement::pbft::{Pbft, Progress};
-use conclave_consensus::agreement::statements::certificate::verify_commit_certificate;
-use conclave_consensus::agreement::statements::view_change::Sealed;
-use conclave_consensus::agreement::verifier::Verifier;
-use conclave_consensus::clients::frames::client_wire::{ClientFrame, NodeFrame};
-use conclave_consensus::clients::frames::feed_wire::{self, Demand, FeedId, Filter, Report};
-use conclave_consensus::clients::frames::page_wire::{
-    Page, PageBatch, PageEntry, PageQuery, PageReply, PageResult, Tip,
-};
-use conclave_consensus::clients::frames::read_batch::{ReadBatch, ReadResult, Results};
-use conclave_consensus::clients::receipt::Receipt;
-use conclave_consensus::common::epoch_ends::EpochEnds;
-use conclave_consensus::common::kv::lease_vote::Vote;
-use conclave_consensus::common::kv::{Transaction, call};
-use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::common::message::{Batch, LedgerTip, SignedRequest};
-use conclave_consensus::common::outcome::Outcome;
-use conclave_consensus::common::protocols::Protocol;
-use conclave_consensus::common::types::{Epoch, ReplicaId, RequestPosition, Sequence};
-use conclave_consensus::common::{kind, wire};
-use conclave_consensus::execution::ledger::StoredBlock;
 use conclave_consensus::host::journals;
-use conclave_consensus::state_sync::{TransferMessage, TransferRequest};
 use conclave_crypto::framing::{FrameAssembler, Hello, frame_header};
 use conclave_crypto::signature::Signed;
+use conclave_engines::byzantine::EngineConfig;
+use conclave_engines::engine::{DecodeContext, Effect, Engine, Input, JournalKey, Record};
+use conclave_engines::pbft::message::Message;
+use conclave_engines::pbft::{Pbft, Progress};
+use conclave_engines::verifier::Verifier;
+use conclave_ledger::ledger::StoredBlock;
+use conclave_ledger::state_sync::{TransferMessage, TransferRequest};
+use conclave_protocol::epoch_ends::EpochEnds;
+use conclave_protocol::evidence::EvidenceFile;
+use conclave_protocol::frames::client_wire::{ClientFrame, NodeFrame};
+use conclave_protocol::frames::feed_wire::{self, Demand, FeedId, Filter, Report};
+use conclave_protocol::frames::page_wire::{
+    Page, PageBatch, PageEntry, PageQuery, PageReply, PageResult, Tip,
+};
+use conclave_protocol::frames::read_batch::{ReadBatch, ReadResult, Results};
+use conclave_protocol::kv::lease_vote::Vote;
+use conclave_protocol::kv::{Transaction, call};
+use conclave_protocol::membership::Genesis;
+use conclave_protocol::message::{Batch, LedgerTip, SignedRequest};
+use conclave_protocol::outcome::Outcome;
+use conclave_protocol::protocols::Protocol;
+use conclave_protocol::receipt::Receipt;
+use conclave_protocol::statements::certificate::verify_commit_certificate;
+use conclave_protocol::statements::view_change::Sealed;
+use conclave_protocol::types::{Epoch, ReplicaId, RequestPosition, Sequence};
+use conclave_protocol::{kind, wire};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::path::Path;
@@ -419,7 +417,7 @@ fn page() -> Page {
 }
 
 fn lease_votes() -> Target {
-    let lease = conclave_consensus::common::kv::call::LeaseId(7);
+    let lease = conclave_protocol::kv::call::LeaseId(7);
     let leases = vec![(lease, RequestPosition { height: Sequence(9), index: 2 }); 3];
     let vote = Vote { voters: genesis().membership.digest(), leases };
     Target::new("lease-vote", vec![vote.encode()], |input| {

@@ -3,16 +3,16 @@
 use super::Verdict;
 use super::corpus::{Maker, NOW};
 use super::targets::{Target, first_start};
-use conclave_consensus::agreement::byzantine::message::{Decided, Shared};
-use conclave_consensus::agreement::engine::{Effect, Engine, Input, To};
-use conclave_consensus::agreement::statements::certificate::{CommitCertificate, Statement};
-use conclave_consensus::agreement::tendermint::Tendermint;
-use conclave_consensus::agreement::tendermint::message::{
+use conclave_crypto::signature::Signature;
+use conclave_engines::byzantine::message::{Decided, Shared};
+use conclave_engines::engine::{Effect, Engine, Input, To};
+use conclave_engines::tendermint::Tendermint;
+use conclave_engines::tendermint::message::{
     Message, OwnVotes, PRECOMMIT, PREVOTE, PROPOSAL, Polka, Precommit, Proposal,
 };
-use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, View};
-use conclave_consensus::common::wire;
-use conclave_crypto::signature::Signature;
+use conclave_protocol::statements::certificate::{CommitCertificate, Statement};
+use conclave_protocol::types::{Epoch, ReplicaId, Sequence, View};
+use conclave_protocol::wire;
 use std::sync::Arc;
 
 /// Messages that an engine handles before a new one replaces it. Its first heights are those of the seeds.

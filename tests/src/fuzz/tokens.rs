@@ -3,12 +3,12 @@
 use super::Verdict;
 use super::corpus::{CLIENT, Maker, genesis, key};
 use super::targets::Target;
-use conclave_consensus::clients::lock::{Claim, Fence, TokenFile};
-use conclave_consensus::common::kv::call::{
+use conclave_protocol::kv::call::{
     Call, Entry, Implied, LeaseId, OpResult, PutResult, RangeResult, Reply, Response, Revision,
     TxnResult,
 };
-use conclave_consensus::common::types::Sequence;
+use conclave_protocol::lock::{Claim, Fence, TokenFile};
+use conclave_protocol::types::Sequence;
 
 const LOCK: &[u8] = b"jobs";
 const TOKEN: Revision = Revision(7);

@@ -42,7 +42,7 @@ use crate::node::Node;
 use crate::recorder::Recorder;
 use crate::workload::{Acknowledged, Workload};
 use crate::{audit, linearizable, wait};
-use conclave_consensus::common::protocols::Algorithm;
+use conclave_protocol::protocols::Algorithm;
 use std::fmt;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};

@@ -7,10 +7,10 @@
 use super::{Order, Report, Siege};
 use crate::cluster::Cluster;
 use crate::quic::{BODY_STREAM, RawConnection, To};
-use conclave_consensus::common::membership::Member;
 use conclave_crypto::framing::{Hello, PROTOCOL_VERSION, Role};
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::{Digest, PublicKey};
+use conclave_protocol::membership::Member;
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -2,7 +2,7 @@
 
 use conclave_client::{Client, browse};
 use conclave_config::home::client_config::ClientHome;
-use conclave_consensus::common::types::Sequence;
+use conclave_protocol::types::Sequence;
 use conclave_tests::browser::Browser;
 use conclave_tests::cluster::{Cluster, Setup};
 use conclave_tests::wait;

@@ -3,7 +3,7 @@
 use super::Server;
 use super::raw::Caller;
 use crate::sealed::sh;
-use conclave_consensus::common::message::SignedRequest;
+use conclave_protocol::message::SignedRequest;
 use conclave_tests::{Cluster, Setup};
 use std::fs;
 

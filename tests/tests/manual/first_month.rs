@@ -4,7 +4,7 @@
 use super::machines::Machines;
 use super::page;
 use super::tutorial::{adapted, between, follow};
-use conclave_consensus::common::protocols::Protocol;
+use conclave_protocol::protocols::Protocol;
 use conclave_tests::shell::Shell;
 use conclave_tests::wait;
 

@@ -3,7 +3,7 @@
 use super::machines::Machines;
 use super::tutorial::{self, adapted, between, commands};
 use super::{page, sections};
-use conclave_consensus::common::protocols::Protocol;
+use conclave_protocol::protocols::Protocol;
 use conclave_tests::traitor::Attack;
 use conclave_tests::wait;
 use serde_json::Value;

@@ -2,7 +2,7 @@
 
 use super::machines::Machines;
 use super::page;
-use conclave_consensus::common::protocols::Protocol;
+use conclave_protocol::protocols::Protocol;
 use conclave_tests::shell::blocks;
 
 /// The page for another protocol and name.

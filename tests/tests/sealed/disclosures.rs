@@ -2,8 +2,8 @@
 
 use conclave_client::Client;
 use conclave_config::home::client_config::ClientHome;
-use conclave_consensus::clients::receipt::{AnyReceipt, Disclosure};
-use conclave_consensus::common::kv::{Operation, Transaction};
+use conclave_protocol::kv::{Operation, Transaction};
+use conclave_protocol::receipt::{AnyReceipt, Disclosure};
 use conclave_tests::{Setup, wait};
 use std::fs;
 use std::path::Path;

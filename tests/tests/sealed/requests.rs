@@ -3,10 +3,10 @@
 
 use conclave_client::Client;
 use conclave_config::home::client_config::ClientHome;
-use conclave_consensus::common::kv::call::{
+use conclave_protocol::kv::call::{
     self, Call, Delete, KeyRange, LeaseId, Op, Put, PutLease, Range, SortBy, Txn,
 };
-use conclave_consensus::common::kv::{Compare, Operation, Relation, Target, Transaction};
+use conclave_protocol::kv::{Compare, Operation, Relation, Target, Transaction};
 use conclave_tests::{Setup, wait};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};

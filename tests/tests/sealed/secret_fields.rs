@@ -1,8 +1,8 @@
 //! The secret rate of the invoices' bids, on every path by which an input leaves a client.
 
 use conclave_client::{ApplicationError, Client, ClientHome};
-use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::common::applications::Kind;
+use conclave_protocol::applications::Kind;
+use conclave_protocol::frames::read_wire::Consistency;
 use conclave_tests::{Cluster, Running, Setup, http, wait};
 use serde_json::{Value, json};
 use std::fs;

@@ -2,13 +2,13 @@
 
 use conclave_config::date;
 use conclave_config::genesis::{self, fingerprint};
-use conclave_consensus::clients::lock::{Fence, VerifiedToken, claimed_in};
-use conclave_consensus::clients::receipt::{
+use conclave_protocol::kv::call::Revision;
+use conclave_protocol::lock::{Fence, VerifiedToken, claimed_in};
+use conclave_protocol::membership::Genesis;
+use conclave_protocol::receipt::{
     AnyReceipt, Demand, DemandError, Facts, RECEIPT_BYTES_MAX, ReceiptError, SignerCount,
 };
-use conclave_consensus::common::kv::call::Revision;
-use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::common::types::Timestamp;
+use conclave_protocol::types::Timestamp;
 use conclave_verdict::{Place, Verdict, Verified, demand, fault_of_age, require_proofs, text_of};
 use data_encoding::HEXLOWER;
 use serde::Deserialize;

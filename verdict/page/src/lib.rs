@@ -10,7 +10,7 @@ mod report;
 mod signers;
 
 use checking::Files;
-use conclave_consensus::clients::receipt::RECEIPT_BYTES_MAX;
+use conclave_protocol::receipt::RECEIPT_BYTES_MAX;
 use sha2::Digest as _;
 use std::cell::RefCell;
 

@@ -1,14 +1,14 @@
 //! Describes what a verified file records.
 
 use conclave_config::date;
-use conclave_consensus::clients::account::{self, Account, Effect};
-use conclave_consensus::clients::json_fields::{self, Lists};
-use conclave_consensus::clients::lock::VerifiedToken;
-use conclave_consensus::clients::receipt::{Facts, Receipt, RequestFacts, ValueFacts};
-use conclave_consensus::common::applications::{Answer, Kind, Request};
-use conclave_consensus::common::key_changes::{KeyChange, changes};
-use conclave_consensus::common::outcome::Outcome;
 use conclave_crypto::envelope::Envelope;
+use conclave_protocol::account::{self, Account, Effect};
+use conclave_protocol::applications::{Answer, Kind, Request};
+use conclave_protocol::json_fields::{self, Lists};
+use conclave_protocol::key_changes::{KeyChange, changes};
+use conclave_protocol::lock::VerifiedToken;
+use conclave_protocol::outcome::Outcome;
+use conclave_protocol::receipt::{Facts, Receipt, RequestFacts, ValueFacts};
 use conclave_verdict::{Place, Verdict, Verified};
 use serde_json::value::RawValue;
 

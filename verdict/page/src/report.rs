@@ -1,6 +1,6 @@
 //! What the page draws. It keeps three voices apart: its own, the names of organizations, and text that anybody may have chosen.
 
-use conclave_consensus::clients::account;
+use conclave_protocol::account;
 use data_encoding::BASE64;
 use serde::Serialize;
 

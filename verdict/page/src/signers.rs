@@ -1,8 +1,8 @@
 //! Says on whose word a verdict rests.
 
 use conclave_config::Attribution;
-use conclave_consensus::clients::receipt::AnyReceipt;
-use conclave_consensus::common::membership::Genesis;
+use conclave_protocol::membership::Genesis;
+use conclave_protocol::receipt::AnyReceipt;
 use conclave_verdict::Verified;
 use std::collections::BTreeSet;
 

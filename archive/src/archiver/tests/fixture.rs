@@ -5,30 +5,26 @@ use crate::{
     Access, Archive, ArchiveError, Archiver, Bookmark, Known, Memory, Schedule, Store, Verified,
 };
 use conclave_config::archive::Location;
-use conclave_consensus::clients::frames::client_wire::ArchiveStatus;
-use conclave_consensus::clients::server::reads::Reads;
-use conclave_consensus::common::decision::Committed;
-use conclave_consensus::common::join::Join;
-use conclave_consensus::common::kv::Transaction;
-use conclave_consensus::common::membership::{
-    ClientEntry, Genesis, Limits, Member, Membership, Role,
-};
-use conclave_consensus::common::message::{
+use conclave_consensus::host::{LedgerHost, LedgerOutput, LedgerTask};
+use conclave_consensus::server::reads::Reads;
+use conclave_crypto::keys::SecretKey;
+use conclave_crypto::signature::Signed;
+use conclave_ledger::executor::Executor;
+use conclave_ledger::kv::KeyValueStore;
+use conclave_ledger::ledger::{CheckpointJob, LedgerHandle};
+use conclave_ledger::memory_storage::MemoryStorage;
+use conclave_protocol::decision::Committed;
+use conclave_protocol::frames::client_wire::ArchiveStatus;
+use conclave_protocol::governance::{Notice, Operation};
+use conclave_protocol::join::Join;
+use conclave_protocol::kv::Transaction;
+use conclave_protocol::membership::{ClientEntry, Genesis, Limits, Member, Membership, Role};
+use conclave_protocol::message::{
     Batch, Change, Checkpoint, CheckpointCertificate, CheckpointVote, Request, RequestBody,
     SignedRequest,
 };
-use conclave_consensus::common::types::{
-    Epoch, ReplicaId, RequestNumber, Sequence, SessionId, Timestamp,
-};
-use conclave_consensus::common::version::{ClusterVersion, Consent, LeftBehind, Switch};
-use conclave_consensus::execution::executor::Executor;
-use conclave_consensus::execution::governance::{Notice, Operation};
-use conclave_consensus::execution::kv::KeyValueStore;
-use conclave_consensus::execution::ledger::{CheckpointJob, LedgerHandle};
-use conclave_consensus::execution::memory_storage::MemoryStorage;
-use conclave_consensus::host::{LedgerHost, LedgerOutput, LedgerTask};
-use conclave_crypto::keys::SecretKey;
-use conclave_crypto::signature::Signed;
+use conclave_protocol::types::{Epoch, ReplicaId, RequestNumber, Sequence, SessionId, Timestamp};
+use conclave_protocol::version::{ClusterVersion, Consent, LeftBehind, Switch};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -5,7 +5,7 @@ use conclave_client::ApplicationError;
 use conclave_client::cli::for_demo::{Cluster, check_receipt};
 use conclave_client::cli::output::Failure;
 use conclave_config::genesis;
-use conclave_consensus::common::applications::Failure as Reason;
+use conclave_protocol::applications::Failure as Reason;
 use serde_json::{Value, json};
 
 use super::commands::owner;

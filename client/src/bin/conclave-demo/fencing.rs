@@ -4,7 +4,7 @@ use conclave_client::cli::for_demo::Cluster;
 use conclave_client::cli::output::Failure;
 use conclave_client::{Fence, TokenError};
 use conclave_config::{ExitCode, genesis};
-use conclave_consensus::common::kv::call::Revision;
+use conclave_protocol::kv::call::Revision;
 use conclave_system::process::{Signal, send, start_group};
 use std::io::{self, BufRead as _, Read as _, Write as _};
 use std::process::{Child, Command, Stdio};

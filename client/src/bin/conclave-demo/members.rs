@@ -4,7 +4,7 @@ use conclave_client::cli::for_demo::{Ask, Cluster, Writers, check_receipt, liste
 use conclave_client::cli::output::Failure;
 use conclave_client::text::thousands;
 use conclave_config::genesis;
-use conclave_consensus::common::membership::Genesis;
+use conclave_protocol::membership::Genesis;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Instant;

@@ -5,9 +5,9 @@
 use conclave_client::cli::for_demo::{Cluster, Contender, Deceit, Shape, Writers, find_program};
 use conclave_client::cli::output::Failure;
 use conclave_client::text::thousands;
-use conclave_consensus::clients::frames::client_wire::NodeStatus;
-use conclave_consensus::common::protocols::Protocol;
-use conclave_consensus::common::quorum::Faults;
+use conclave_protocol::frames::client_wire::NodeStatus;
+use conclave_protocol::protocols::Protocol;
+use conclave_protocol::quorum::Faults;
 use std::path::Path;
 use std::time::{Duration, Instant};
 

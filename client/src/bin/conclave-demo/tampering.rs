@@ -2,7 +2,7 @@
 
 use conclave_client::cli::for_demo::{Cluster, find_program, run_node};
 use conclave_client::cli::output::Failure;
-use conclave_consensus::common::kv::Transaction;
+use conclave_protocol::kv::Transaction;
 use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
 

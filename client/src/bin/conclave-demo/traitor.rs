@@ -4,7 +4,7 @@ use conclave_client::cli::for_demo::{Cluster, Writers, check_evidence, find_prog
 use conclave_client::cli::output::Failure;
 use conclave_client::text::thousands;
 use conclave_config::genesis;
-use conclave_consensus::agreement::evidence::Proven;
+use conclave_protocol::evidence::Proven;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};

@@ -6,13 +6,13 @@
 use conclave_client_lib::{Client, GovernError};
 use conclave_config::ExitCode;
 use conclave_config::home::client_config::ClientHome;
-use conclave_consensus::common::join::Join;
-use conclave_consensus::common::membership::Role;
-use conclave_consensus::common::types::ClientId;
-use conclave_consensus::common::version::ClusterVersion;
-use conclave_consensus::execution::governance::{Denial, Operation};
 use conclave_crypto::digest::digest;
 use conclave_crypto::keys::SecretKey;
+use conclave_protocol::governance::{Denial, Operation};
+use conclave_protocol::join::Join;
+use conclave_protocol::membership::Role;
+use conclave_protocol::types::ClientId;
+use conclave_protocol::version::ClusterVersion;
 use futures_util::future::join_all;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;

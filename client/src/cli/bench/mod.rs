@@ -20,8 +20,8 @@ use conclave_client_lib::Client;
 use conclave_client_lib::text::parse_duration;
 use conclave_config::ExitCode;
 use conclave_config::program::command_line::on_disk;
-use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::common::message::REQUEST_WINDOW;
+use conclave_protocol::frames::read_wire::Consistency;
+use conclave_protocol::message::REQUEST_WINDOW;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 

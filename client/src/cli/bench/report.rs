@@ -4,7 +4,7 @@ use clap::ValueEnum as _;
 use conclave_client_lib::Client;
 use conclave_client_lib::text::thousands;
 use conclave_config::ExitCode;
-use conclave_consensus::common::quorum::Faults;
+use conclave_protocol::quorum::Faults;
 use serde_json::{Value, json};
 
 use super::Bench;

@@ -2,8 +2,8 @@
 
 use conclave_client_lib::Client;
 use conclave_client_lib::internal::Signing;
-use conclave_consensus::common::engine_status::EngineStatus;
-use conclave_consensus::common::types::ReplicaId;
+use conclave_protocol::engine_status::EngineStatus;
+use conclave_protocol::types::ReplicaId;
 use std::collections::BTreeMap;
 use std::time::Duration;
 

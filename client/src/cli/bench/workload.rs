@@ -2,7 +2,7 @@
 
 use clap::{Args, ValueEnum};
 use conclave_client_lib::internal::random_value;
-use conclave_consensus::common::kv::{Operation, Transaction};
+use conclave_protocol::kv::{Operation, Transaction};
 use rand::{Rng as _, RngExt as _};
 use serde::{Deserialize, Serialize};
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -4,7 +4,7 @@ use clap::Args;
 use conclave_archive::{Access, Archive, ArchiveError, Memory, Store};
 use conclave_config::archive::Location;
 use conclave_config::genesis;
-use conclave_consensus::common::membership::Genesis;
+use conclave_protocol::membership::Genesis;
 use std::path::PathBuf;
 
 use super::Common;

@@ -1,10 +1,10 @@
 //! The operations of a call with their results, as `txn` and the summary of a request print them.
 
 use conclave_client_lib::applications::reason;
-use conclave_consensus::clients::call_json::{self, bytes, merged};
-use conclave_consensus::common::applications::{Answer, Write};
-use conclave_consensus::common::kv::call::{KeyRange, Op, OpResult};
-use conclave_consensus::common::outcome::Outcome;
+use conclave_protocol::applications::{Answer, Write};
+use conclave_protocol::call_json::{self, bytes, merged};
+use conclave_protocol::kv::call::{KeyRange, Op, OpResult};
+use conclave_protocol::outcome::Outcome;
 use serde_json::{Value, json};
 
 /// Each put, delete and range that ran, in words and with its result. A put's result has its value too.

@@ -1,7 +1,7 @@
 //! The prefixes under which no client may write.
 
 use conclave_client_lib::Client;
-use conclave_consensus::common::version::ClusterVersion;
+use conclave_protocol::version::ClusterVersion;
 
 use crate::cli::output::Failure;
 

@@ -3,8 +3,8 @@
 use clap::Args;
 use conclave_client_lib::sealing::Wrapped;
 use conclave_client_lib::{Client, ClientError};
-use conclave_consensus::clients::receipt::AnyReceipt;
 use conclave_crypto::envelope::is_marked;
+use conclave_protocol::receipt::AnyReceipt;
 
 use crate::cli::output::note;
 

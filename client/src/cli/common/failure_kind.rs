@@ -1,7 +1,7 @@
 //! A failure as JSON. Its kind tells a script whether the command has changed anything, which the exit code does not.
 
 use conclave_config::ExitCode;
-use conclave_consensus::clients::call_json::merged;
+use conclave_protocol::call_json::merged;
 use serde_json::{Value, json};
 
 use super::Common;

@@ -2,10 +2,10 @@
 
 use conclave_client_lib::Client;
 use conclave_client_lib::internal::StoredMembers;
-use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::common::roster::{Learner, Stage};
-use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::execution::governance::Seating;
+use conclave_protocol::frames::read_wire::Consistency;
+use conclave_protocol::governance::Seating;
+use conclave_protocol::roster::{Learner, Stage};
+use conclave_protocol::types::ReplicaId;
 
 use super::{Common, closing};
 use crate::cli::output::Failure;

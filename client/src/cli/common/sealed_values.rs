@@ -3,10 +3,10 @@
 use conclave_client_lib::sealing::{Protection, Wrapped};
 use conclave_client_lib::text::insert_bytes;
 use conclave_client_lib::{Client, ClientError};
-use conclave_consensus::clients::sealing::inputs::{OPENED, envelopes_in, has_opened};
-use conclave_consensus::common::kv::HasEntries;
-use conclave_consensus::common::kv::call::Entry;
 use conclave_crypto::envelope::Envelope;
+use conclave_protocol::kv::HasEntries;
+use conclave_protocol::kv::call::Entry;
+use conclave_protocol::sealing::inputs::{OPENED, envelopes_in, has_opened};
 use serde_json::{Map, Value};
 
 /// The text in place of a value that the client cannot decrypt.

@@ -5,7 +5,7 @@ use conclave_client_lib::lease::{Lease, TimeToLive};
 use conclave_client_lib::text::{insert_bytes, one_line, parse_duration, shown};
 use conclave_client_lib::{CallFailure, Client};
 use conclave_config::ExitCode;
-use conclave_consensus::common::kv::call::{CallError, LeaseId};
+use conclave_protocol::kv::call::{CallError, LeaseId};
 use serde_json::{Map, Value, json};
 use std::time::Duration;
 
@@ -198,7 +198,7 @@ fn show(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_consensus::common::kv::call::Revision;
+    use conclave_protocol::kv::call::Revision;
 
     #[test]
     fn ids_are_hexadecimal_and_a_time_to_live_needs_no_unit() {

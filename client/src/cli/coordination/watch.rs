@@ -1,12 +1,12 @@
 //! `conclave watch`: prints the changes of keys as they happen, and runs a command for each, as `etcdctl watch` does.
 
 use clap::Args;
+use conclave_client_core::watch::WatchOptions;
 use conclave_client_lib::sealing::Protection;
 use conclave_client_lib::text::{insert_bytes, one_line};
 use conclave_client_lib::{Changes, Client, WatchError, Watcher};
 use conclave_config::ExitCode;
-use conclave_consensus::clients::client::watch::WatchOptions;
-use conclave_consensus::common::kv::call::{Entry, Event, EventKind, KeyRange, Revision};
+use conclave_protocol::kv::call::{Entry, Event, EventKind, KeyRange, Revision};
 use serde_json::{Map, Value, json};
 use std::ffi::OsString;
 use std::io::{self, Seek as _, Write as _};

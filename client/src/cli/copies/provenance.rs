@@ -5,10 +5,10 @@
 
 use conclave_client_lib::sealing::Wrapped;
 use conclave_client_lib::{CallFailure, Client, ClientError, GovernError};
-use conclave_consensus::clients::frames::page_wire::PageQuery;
-use conclave_consensus::clients::sealing::inputs::envelopes_in;
-use conclave_consensus::common::kv::call::{KeyRange, Range, Revision};
-use conclave_consensus::common::types::Sequence;
+use conclave_protocol::frames::page_wire::PageQuery;
+use conclave_protocol::kv::call::{KeyRange, Range, Revision};
+use conclave_protocol::sealing::inputs::envelopes_in;
+use conclave_protocol::types::Sequence;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 

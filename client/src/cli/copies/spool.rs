@@ -4,7 +4,7 @@ use conclave_client_lib::CallFailure;
 use conclave_client_lib::sealing::Protection;
 use conclave_client_lib::text::thousands;
 use conclave_config::ExitCode;
-use conclave_consensus::common::kv::call::{CallError, Entry, LeaseId, Revision};
+use conclave_protocol::kv::call::{CallError, Entry, LeaseId, Revision};
 use conclave_records::Layout;
 use conclave_records::sheet::{CELL_BYTES_MAX, COLUMNS_MAX, PRESENT, Sheet};
 use serde::de::IgnoredAny;

@@ -1,18 +1,16 @@
 //! The cluster as the gateway needs it, implemented with [`Client`].
 
+use conclave_client_core::watch::{Update, WatchId, WatchOptions};
 use conclave_client_lib::internal::{WatchControl, WatchStream};
 use conclave_client_lib::lease::{self, Lease};
 use conclave_client_lib::{Called, Client, ClientError};
-use conclave_consensus::clients::client::watch::{Update, WatchId, WatchOptions};
-use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::common::kv::HasEntries as _;
-use conclave_consensus::common::kv::call::{
-    Call, Entry, LeaseId, Op, OpResult, Reply, Response, Revision,
-};
-use conclave_consensus::common::outcome::Refusal;
-use conclave_consensus::common::types::RequestPosition;
 use conclave_crypto::envelope::is_marked;
 use conclave_etcd::{Cluster, ClusterError, MayHold, Pending, RenewedLease, TimeToLive, Watches};
+use conclave_protocol::frames::read_wire::Consistency;
+use conclave_protocol::kv::HasEntries as _;
+use conclave_protocol::kv::call::{Call, Entry, LeaseId, Op, OpResult, Reply, Response, Revision};
+use conclave_protocol::outcome::Refusal;
+use conclave_protocol::types::RequestPosition;
 use parking_lot::Mutex;
 use std::convert::Infallible;
 use std::sync::Arc;

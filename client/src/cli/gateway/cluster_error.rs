@@ -1,9 +1,9 @@
 //! Turns a failed call into the error of etcd's API.
 
 use conclave_client_lib::{CallFailure, ClientError, ErrorKind};
-use conclave_consensus::common::kv::call::CallError;
-use conclave_consensus::common::outcome::Refusal;
 use conclave_etcd::ClusterError;
+use conclave_protocol::kv::call::CallError;
+use conclave_protocol::outcome::Refusal;
 
 /// The error that etcd's clients get for this failure.
 pub(super) fn cluster_error(failure: impl Into<CallFailure>) -> ClusterError {

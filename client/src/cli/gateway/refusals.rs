@@ -2,9 +2,9 @@
 
 use conclave_client_lib::text::cell;
 use conclave_client_lib::{CallFailure, Client, ErrorKind};
-use conclave_consensus::common::kv::call::{Call, CallError, Op};
-use conclave_consensus::common::outcome::Refusal;
 use conclave_etcd::ClusterError;
+use conclave_protocol::kv::call::{Call, CallError, Op};
+use conclave_protocol::outcome::Refusal;
 use parking_lot::Mutex;
 use std::time::{Duration, Instant};
 

@@ -2,9 +2,9 @@
 
 use conclave_client_lib::text::shown;
 use conclave_config::dial::{Host, system_resolver};
-use conclave_consensus::common::membership::Member;
-use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::execution::governance::{Overview, Step};
+use conclave_protocol::governance::{Overview, Step};
+use conclave_protocol::membership::Member;
+use conclave_protocol::types::ReplicaId;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;

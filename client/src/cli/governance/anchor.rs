@@ -3,9 +3,9 @@
 use conclave_client_lib::Client;
 use conclave_client_lib::browse::{BrowseError, Browser, Unanchored};
 use conclave_config::ExitCode;
-use conclave_consensus::common::types::Sequence;
-use conclave_consensus::common::version::ClusterVersion;
-use conclave_consensus::execution::governance::{Denial, Operation, Reply};
+use conclave_protocol::governance::{Denial, Operation, Reply};
+use conclave_protocol::types::Sequence;
+use conclave_protocol::version::ClusterVersion;
 use serde_json::json;
 use std::io::{IsTerminal as _, Write as _};
 

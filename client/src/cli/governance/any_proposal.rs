@@ -1,8 +1,8 @@
 //! An open proposal, for an original motion or an extended one of cluster version 4.
 
-use conclave_consensus::execution::governance::extended::{ListedMotion, Proposals};
-use conclave_consensus::execution::governance::{Overview, Proposal};
 use conclave_crypto::Digest;
+use conclave_protocol::governance::extended::{ListedMotion, Proposals};
+use conclave_protocol::governance::{Overview, Proposal};
 
 /// An open proposal.
 #[derive(Clone, Copy, Debug)]

@@ -3,12 +3,10 @@
 use conclave_client_lib::text::shown;
 use conclave_client_lib::{Client, ClientError, GovernError, Governed};
 use conclave_config::ExitCode;
-use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::common::version::ClusterVersion;
-use conclave_consensus::execution::governance::extended::Proposals;
-use conclave_consensus::execution::governance::{
-    ClientRow, Denial, Deployments, Operation, Overview, Reply,
-};
+use conclave_protocol::frames::read_wire::Consistency;
+use conclave_protocol::governance::extended::Proposals;
+use conclave_protocol::governance::{ClientRow, Denial, Deployments, Operation, Overview, Reply};
+use conclave_protocol::version::ClusterVersion;
 
 use super::any_proposal::AnyProposal;
 use crate::cli::output::Failure;
@@ -188,8 +186,8 @@ pub(in crate::cli) fn explain(error: GovernError) -> Failure {
 mod tests {
     use super::super::fixture::{limit, overview, proposal};
     use super::*;
-    use conclave_consensus::common::types::Timestamp;
-    use conclave_consensus::execution::governance::{Closed, Closing};
+    use conclave_protocol::governance::{Closed, Closing};
+    use conclave_protocol::types::Timestamp;
 
     #[test]
     fn digits_name_an_open_proposal_only_if_no_other_begins_with_them() {

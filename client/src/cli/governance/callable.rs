@@ -4,11 +4,11 @@ use clap::Args;
 use conclave_application::host::is_valid_name;
 use conclave_client_lib::Client;
 use conclave_config::ExitCode;
-use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::common::version::ClusterVersion;
-use conclave_consensus::execution::governance::Overview;
-use conclave_consensus::execution::governance::extended::CALLABLE_MAX;
 use conclave_crypto::PublicKey;
+use conclave_protocol::frames::read_wire::Consistency;
+use conclave_protocol::governance::Overview;
+use conclave_protocol::governance::extended::CALLABLE_MAX;
+use conclave_protocol::version::ClusterVersion;
 use std::collections::BTreeSet;
 
 use super::ask;

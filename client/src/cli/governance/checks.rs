@@ -1,11 +1,11 @@
 //! Checks for likely mistakes in a motion. Execution cannot make them, because it cannot know what the owners meant.
 
 use conclave_config::ExitCode;
-use conclave_consensus::agreement::evidence::{EvidenceFile, Proven};
-use conclave_consensus::common::membership::{Genesis, Member};
-use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::common::version::ClusterVersion;
-use conclave_consensus::execution::governance::{Deploy, Motion, Overview, Seating};
+use conclave_protocol::evidence::{EvidenceFile, Proven};
+use conclave_protocol::governance::{Deploy, Motion, Overview, Seating};
+use conclave_protocol::membership::{Genesis, Member};
+use conclave_protocol::types::ReplicaId;
+use conclave_protocol::version::ClusterVersion;
 use std::time::Duration;
 
 use super::{prefixes, repeated};
@@ -145,7 +145,7 @@ fn warnings_of_deployment(genesis: &Genesis, deploy: &Deploy) -> Vec<String> {
 mod tests {
     use super::super::fixture::{add, genesis, limit, member, overview, remove};
     use super::*;
-    use conclave_consensus::execution::governance::Organization;
+    use conclave_protocol::governance::Organization;
 
     #[test]
     fn only_motions_on_voters_change_the_voters() {

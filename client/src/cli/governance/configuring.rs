@@ -4,8 +4,8 @@ use conclave_application::Input;
 use conclave_client_lib::Client;
 use conclave_client_lib::applications::reason_with;
 use conclave_config::ExitCode;
-use conclave_consensus::common::applications::Failure as Reason;
-use conclave_consensus::execution::governance::extended::{ListedMotion, Motion};
+use conclave_protocol::applications::Failure as Reason;
+use conclave_protocol::governance::extended::{ListedMotion, Motion};
 
 use crate::cli::output::Failure;
 

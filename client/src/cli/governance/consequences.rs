@@ -2,10 +2,10 @@
 
 use conclave_client_lib::Client;
 use conclave_config::ExitCode;
-use conclave_consensus::common::applications::{Advice, Failure as Reason, Inquiry};
-use conclave_consensus::common::version::ClusterVersion;
-use conclave_consensus::execution::governance::extended::{self, ListedMotion};
-use conclave_consensus::execution::governance::{Deploy, EventPrefixes, Motion, Overview};
+use conclave_protocol::applications::{Advice, Failure as Reason, Inquiry};
+use conclave_protocol::governance::extended::{self, ListedMotion};
+use conclave_protocol::governance::{Deploy, EventPrefixes, Motion, Overview};
+use conclave_protocol::version::ClusterVersion;
 use std::collections::BTreeMap;
 
 use super::{ask, report};

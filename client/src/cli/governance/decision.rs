@@ -3,10 +3,10 @@
 use conclave_client_lib::Client;
 use conclave_client_lib::applications::reason;
 use conclave_config::{Attribution, ExitCode};
-use conclave_consensus::agreement::evidence::Proven;
-use conclave_consensus::common::applications::Answer;
-use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::execution::governance::{Motion, Operation, Overview, Reply, extended};
+use conclave_protocol::applications::Answer;
+use conclave_protocol::evidence::Proven;
+use conclave_protocol::governance::{Motion, Operation, Overview, Reply, extended};
+use conclave_protocol::membership::Genesis;
 use serde_json::{Value, json};
 
 use super::vote::Vote;

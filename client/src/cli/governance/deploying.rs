@@ -4,11 +4,11 @@ use conclave_client_lib::Client;
 use conclave_client_lib::internal::ReplicaStatus;
 use conclave_client_lib::text::printable;
 use conclave_config::ExitCode;
-use conclave_consensus::common::applications::{Build, Version};
-use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::common::version::ClusterVersion;
-use conclave_consensus::execution::governance::{Deploy, Motion, Overview};
 use conclave_crypto::digest::Digest;
+use conclave_protocol::applications::{Build, Version};
+use conclave_protocol::governance::{Deploy, Motion, Overview};
+use conclave_protocol::types::ReplicaId;
+use conclave_protocol::version::ClusterVersion;
 
 use super::checks::SILENCE;
 use super::taken_over::TakenOver;

@@ -3,9 +3,9 @@
 use conclave_application::Forms;
 use conclave_client_lib::Client;
 use conclave_client_lib::secret_fields::Declaration;
-use conclave_consensus::common::applications::{Advice, Inquiry};
-use conclave_consensus::execution::governance::{Deploy, Overview};
 use conclave_module::Module;
+use conclave_protocol::applications::{Advice, Inquiry};
+use conclave_protocol::governance::{Deploy, Overview};
 
 use crate::cli::output::Failure;
 

@@ -1,14 +1,12 @@
 //! Overviews and proposals for unit tests.
 
-use conclave_consensus::common::configuration::Configuration;
-use conclave_consensus::common::join::{Join, Seat};
-use conclave_consensus::common::membership::{Genesis, Limits, Member, Membership};
-use conclave_consensus::common::types::{ClientId, Epoch, ReplicaId, Timestamp};
-use conclave_consensus::execution::governance::{
-    Governance, Motion, Overview, Ownership, Proposal, Seating,
-};
 use conclave_crypto::signature::Signed;
 use conclave_crypto::{Digest, SecretKey};
+use conclave_protocol::configuration::Configuration;
+use conclave_protocol::governance::{Governance, Motion, Overview, Ownership, Proposal, Seating};
+use conclave_protocol::join::{Join, Seat};
+use conclave_protocol::membership::{Genesis, Limits, Member, Membership};
+use conclave_protocol::types::{ClientId, Epoch, ReplicaId, Timestamp};
 
 pub(super) fn join(id: u8) -> Signed<Join> {
     let (address, client_address) = (format!("host{id}:1"), format!("host{id}:2"));

@@ -7,9 +7,9 @@ use conclave_config::home::members_file::MembersFile;
 use conclave_config::home::node_config::{self, NodeConfig};
 use conclave_config::program::streams::Destination;
 use conclave_config::{ExitCode, genesis};
-use conclave_consensus::common::membership::Member;
-use conclave_consensus::common::roster::Stage;
-use conclave_consensus::execution::governance::{Admitted, Governance};
+use conclave_protocol::governance::{Admitted, Governance};
+use conclave_protocol::membership::Member;
+use conclave_protocol::roster::Stage;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 

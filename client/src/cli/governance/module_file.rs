@@ -1,8 +1,8 @@
 //! An owner's checks of a module. `--force` skips none of them.
 
 use conclave_client_lib::text::printable;
-use conclave_consensus::execution::governance::Motion;
 use conclave_module::{Module, digest};
+use conclave_protocol::governance::Motion;
 use std::path::PathBuf;
 
 use crate::cli::common::read_file;

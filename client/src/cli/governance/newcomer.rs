@@ -6,7 +6,7 @@
 use conclave_client_lib::Client;
 use conclave_client_lib::text::printable;
 use conclave_config::ExitCode;
-use conclave_consensus::execution::governance::Motion;
+use conclave_protocol::governance::Motion;
 
 use super::checks::SILENCE;
 use crate::cli::output::Failure;

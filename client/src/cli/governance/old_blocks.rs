@@ -4,8 +4,8 @@
 use conclave_client_lib::Client;
 use conclave_client_lib::internal::ReplicaStatus;
 use conclave_config::ExitCode;
-use conclave_consensus::common::types::{ReplicaId, Sequence};
-use conclave_consensus::execution::governance::{Governance, Overview, Seating, Step};
+use conclave_protocol::governance::{Governance, Overview, Seating, Step};
+use conclave_protocol::types::{ReplicaId, Sequence};
 use std::collections::BTreeSet;
 use tokio::time::{Instant, sleep};
 

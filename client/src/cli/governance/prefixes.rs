@@ -1,7 +1,7 @@
 //! Says whose keys a motion opens to others, or closes.
 
 use conclave_client_lib::text::shown;
-use conclave_consensus::execution::governance::{Motion, Overview};
+use conclave_protocol::governance::{Motion, Overview};
 use std::collections::BTreeSet;
 
 use crate::cli::output::Failure;
@@ -156,7 +156,7 @@ fn quoted(prefix: &[u8]) -> String {
 mod tests {
     use super::super::fixture::{overview, proposal};
     use super::*;
-    use conclave_consensus::execution::governance::Organization;
+    use conclave_protocol::governance::Organization;
 
     fn grant(name: &str, prefix: &str) -> Motion {
         let (name, prefixes) = (name.to_owned(), Some(vec![prefix.into()]));

@@ -3,8 +3,8 @@
 use clap::Args;
 use conclave_client_lib::Client;
 use conclave_config::ExitCode;
-use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::execution::governance::{Operation, Overview, extended};
+use conclave_protocol::governance::{Operation, Overview, extended};
+use conclave_protocol::membership::Genesis;
 use serde_json::json;
 use std::path::PathBuf;
 use std::time::Duration;

@@ -5,9 +5,9 @@ use conclave_client_lib::internal::check_unopened;
 use conclave_config::ExitCode;
 use conclave_config::genesis::join_file;
 use conclave_config::genesis::settings::parse_limit;
-use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::common::version::ClusterVersion;
-use conclave_consensus::execution::governance::{Deploy, Motion, Seating, extended};
+use conclave_protocol::governance::{Deploy, Motion, Seating, extended};
+use conclave_protocol::types::ReplicaId;
+use conclave_protocol::version::ClusterVersion;
 use std::path::PathBuf;
 
 use super::decision::{Decision, Request, Step, decide, decide_if_needed};

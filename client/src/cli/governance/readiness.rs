@@ -6,10 +6,10 @@ use conclave_client_lib::Client;
 use conclave_client_lib::internal::ReplicaStatus;
 use conclave_client_lib::text::printable_start;
 use conclave_config::ExitCode;
-use conclave_consensus::common::engine_status::ReplicaRole;
-use conclave_consensus::common::quorum::Quorums;
-use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::PublicKey;
+use conclave_protocol::engine_status::ReplicaRole;
+use conclave_protocol::quorum::Quorums;
+use conclave_protocol::types::ReplicaId;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -157,7 +157,7 @@ mod tests {
     use super::*;
     use crate::cli::health::findings::tests::details;
     use crate::cli::health::status::tests::row;
-    use conclave_consensus::common::quorum::Faults;
+    use conclave_protocol::quorum::Faults;
 
     const DOWN: &str = "";
     const WELL: &str = "{}";

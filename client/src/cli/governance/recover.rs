@@ -6,10 +6,8 @@ use conclave_client_lib::text::shown;
 use conclave_client_lib::{Client, GovernError};
 use conclave_config::files::write_whole;
 use conclave_config::{ExitCode, bounded, shell_word};
-use conclave_consensus::execution::governance::{
-    Denial, Motion, Operation, Overview, RecoveryPart, Reply,
-};
 use conclave_crypto::envelope::Envelope;
+use conclave_protocol::governance::{Denial, Motion, Operation, Overview, RecoveryPart, Reply};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::fs;

@@ -2,7 +2,7 @@
 
 use conclave_client_lib::text::shown;
 use conclave_config::ExitCode;
-use conclave_consensus::execution::governance::{Closing, Motion, Overview};
+use conclave_protocol::governance::{Closing, Motion, Overview};
 
 use crate::cli::output::Failure;
 

@@ -6,10 +6,10 @@ use conclave_client_lib::internal::ReplicaStatus;
 use conclave_client_lib::text::shown;
 use conclave_config::genesis::join_file;
 use conclave_config::{Address, ExitCode};
-use conclave_consensus::common::membership::Member;
-use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::execution::governance::{Denial, Operation, Overview, Step};
 use conclave_crypto::PublicKey;
+use conclave_protocol::governance::{Denial, Operation, Overview, Step};
+use conclave_protocol::membership::Member;
+use conclave_protocol::types::ReplicaId;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 

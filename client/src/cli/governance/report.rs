@@ -2,13 +2,11 @@
 
 use conclave_client_lib::text::printable;
 use conclave_config::date;
-use conclave_consensus::common::membership::{Genesis, Member};
-use conclave_consensus::common::quorum::Quorums;
-use conclave_consensus::common::types::{ClientId, ReplicaId};
-use conclave_consensus::execution::governance::{
-    Closed, Closing, Overview, Proposal, Seating, Step,
-};
 use conclave_crypto::Digest;
+use conclave_protocol::governance::{Closed, Closing, Overview, Proposal, Seating, Step};
+use conclave_protocol::membership::{Genesis, Member};
+use conclave_protocol::quorum::Quorums;
+use conclave_protocol::types::{ClientId, ReplicaId};
 use serde::Serialize;
 use std::fmt;
 
@@ -229,8 +227,8 @@ impl fmt::Display for ClosedProposal {
 mod tests {
     use super::super::fixture::{genesis, member, overview, owner, proposal, remove};
     use super::*;
-    use conclave_consensus::common::types::Timestamp;
-    use conclave_consensus::execution::governance::{Admitted, Pending};
+    use conclave_protocol::governance::{Admitted, Pending};
+    use conclave_protocol::types::Timestamp;
 
     #[test]
     fn a_proposal_shows_the_next_sizes_and_counts_only_the_votes_of_present_owners() {

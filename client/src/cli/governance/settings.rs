@@ -1,7 +1,7 @@
 //! `conclave organizations` and `conclave limits`: the settings in force that proposals change.
 
 use conclave_config::ExitCode;
-use conclave_consensus::common::limits::LIMIT_KEYS;
+use conclave_protocol::limits::LIMIT_KEYS;
 use serde_json::{Map, json};
 
 use super::ask;

@@ -3,7 +3,7 @@
 //! The module names the tables that its `deploy` reindexes. `conclave_application::Table` has the layout of their keys.
 
 use conclave_application::host::Rows;
-use conclave_consensus::common::kv::prefix_end;
+use conclave_protocol::kv::prefix_end;
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeSet;

@@ -9,10 +9,10 @@ use conclave_client_lib::browse::Browser;
 use conclave_client_lib::text::{cell, shown};
 use conclave_config::ExitCode;
 use conclave_config::home::client_config::ClientHome;
-use conclave_consensus::common::key_changes::changes;
-use conclave_consensus::common::kv::prefix_end;
-use conclave_consensus::common::types::{ClientId, Sequence};
-use conclave_consensus::execution::governance::Operation;
+use conclave_protocol::governance::Operation;
+use conclave_protocol::key_changes::changes;
+use conclave_protocol::kv::prefix_end;
+use conclave_protocol::types::{ClientId, Sequence};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 

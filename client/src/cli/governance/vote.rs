@@ -2,14 +2,14 @@
 
 use conclave_client_lib::Client;
 use conclave_config::ExitCode;
-use conclave_consensus::agreement::evidence::Proven;
-use conclave_consensus::common::join::Join;
-use conclave_consensus::common::limits::LIMIT_KEYS;
-use conclave_consensus::common::version::ClusterVersion;
-use conclave_consensus::execution::governance::{
+use conclave_module::Module;
+use conclave_protocol::evidence::Proven;
+use conclave_protocol::governance::{
     EVIDENCE_BYTES_MAX, Motion, Operation, Overview, Proposal, Reply,
 };
-use conclave_module::Module;
+use conclave_protocol::join::Join;
+use conclave_protocol::limits::LIMIT_KEYS;
+use conclave_protocol::version::ClusterVersion;
 
 use super::taken_over::TakenOver;
 use super::{

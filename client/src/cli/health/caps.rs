@@ -1,9 +1,9 @@
 //! Warns of the caps that count for ever, while a quarter is left.
 
-use conclave_consensus::execution::governance::seals::{
+use conclave_protocol::governance::seals::{
     GENERATIONS_MAX, Generation, OWN_SEALS_MAX, SEALS_MAX, Seals,
 };
-use conclave_consensus::execution::governance::{APPLICATIONS_MAX, Overview};
+use conclave_protocol::governance::{APPLICATIONS_MAX, Overview};
 
 use super::findings::{Finding, Severity};
 
@@ -73,7 +73,7 @@ fn nearly_used(
 mod tests {
     use super::*;
     use crate::cli::governance::fixture::overview;
-    use conclave_consensus::common::types::ReplicaId;
+    use conclave_protocol::types::ReplicaId;
 
     #[test]
     fn a_cap_is_named_from_three_quarters_on() {

@@ -3,7 +3,7 @@
 use conclave_client_lib::Client;
 use conclave_client_lib::internal::is_confined;
 use conclave_client_lib::text::shown;
-use conclave_consensus::common::membership::ClientEntry;
+use conclave_protocol::membership::ClientEntry;
 
 use super::findings::{Finding, Severity};
 use super::sealed::organization_of;

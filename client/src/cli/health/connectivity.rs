@@ -4,9 +4,9 @@
 //! call itself a backup.
 
 use conclave_client_lib::internal::ReplicaStatus;
-use conclave_consensus::clients::frames::client_wire::NodeStatus;
-use conclave_consensus::common::engine_status::ReplicaRole;
-use conclave_consensus::common::quorum::{Faults, Quorums};
+use conclave_protocol::engine_status::ReplicaRole;
+use conclave_protocol::frames::client_wire::NodeStatus;
+use conclave_protocol::quorum::{Faults, Quorums};
 
 /// The connections between the replicas, as they report them.
 pub(crate) struct Connectivity<'a> {

@@ -4,12 +4,12 @@
 use conclave_client_lib::Client;
 use conclave_client_lib::internal::{ReplicaStatus, version_3_height};
 use conclave_config::date;
-use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::common::quorum::Quorums;
-use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::common::version::ClusterVersion;
-use conclave_consensus::execution::governance::extended::Proposals;
-use conclave_consensus::execution::governance::{Admitted, Overview, Proposal, Seating};
+use conclave_protocol::frames::read_wire::Consistency;
+use conclave_protocol::governance::extended::Proposals;
+use conclave_protocol::governance::{Admitted, Overview, Proposal, Seating};
+use conclave_protocol::quorum::Quorums;
+use conclave_protocol::types::ReplicaId;
+use conclave_protocol::version::ClusterVersion;
 use serde_json::{Value, json};
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -314,14 +314,14 @@ fn notice(condition: &'static str, problem: String, advice: String) -> Finding {
 mod tests {
     use super::*;
     use crate::cli::health::findings::tests::{details, healthy};
-    use conclave_consensus::common::configuration::Configuration;
-    use conclave_consensus::common::quorum::Faults;
-    use conclave_consensus::common::types::{Epoch, Timestamp};
-    use conclave_consensus::execution::governance::{
-        Deploy, Governance, Motion, Ownership, Pending, Step, WaitingOwner,
-    };
     use conclave_crypto::digest::Digest;
     use conclave_crypto::keys::SecretKey;
+    use conclave_protocol::configuration::Configuration;
+    use conclave_protocol::governance::{
+        Deploy, Governance, Motion, Ownership, Pending, Step, WaitingOwner,
+    };
+    use conclave_protocol::quorum::Faults;
+    use conclave_protocol::types::{Epoch, Timestamp};
 
     fn survey() -> Survey {
         Survey::new(Faults::Byzantine.of(4), healthy(9))
@@ -359,10 +359,8 @@ mod tests {
             has_evidence: false,
             expires: Timestamp(0),
         };
-        let member = conclave_consensus::common::membership::Member {
-            id: ReplicaId(7),
-            ..members[0].clone()
-        };
+        let member =
+            conclave_protocol::membership::Member { id: ReplicaId(7), ..members[0].clone() };
         let observer =
             Admitted { member, seating: Seating::Observer, concentrates: false, expires: None };
         let governance = Governance {

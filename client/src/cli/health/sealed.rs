@@ -4,7 +4,7 @@
 use conclave_client_lib::sealing::{Generation, Recipient, Seals};
 use conclave_client_lib::{Client, ClientError, ErrorKind};
 use conclave_config::home::seals_file::SealsFile;
-use conclave_consensus::execution::governance::{Organization, Overview};
+use conclave_protocol::governance::{Organization, Overview};
 
 use super::caps;
 use super::findings::{Finding, Severity};

@@ -4,9 +4,9 @@ use clap::Args;
 use conclave_client_lib::internal::ReplicaStatus;
 use conclave_client_lib::text::shown;
 use conclave_config::{ExitCode, date};
-use conclave_consensus::clients::frames::client_wire::{LastSuspicion, NodeStatus};
-use conclave_consensus::common::protocols::Algorithm;
-use conclave_consensus::common::quorum::Quorums;
+use conclave_protocol::frames::client_wire::{LastSuspicion, NodeStatus};
+use conclave_protocol::protocols::Algorithm;
+use conclave_protocol::quorum::Quorums;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::io::Write as _;
@@ -257,13 +257,13 @@ pub(crate) fn json_rows(rows: &[ReplicaStatus], sizes: Quorums) -> Vec<Value> {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use conclave_consensus::agreement::evidence::{Accusation, Subject};
-    use conclave_consensus::clients::frames::client_wire::StatusDetails;
-    use conclave_consensus::common::engine_status::EngineStatus;
-    use conclave_consensus::common::membership::Member;
-    use conclave_consensus::common::quorum::Faults;
-    use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, View};
     use conclave_crypto::keys::SecretKey;
+    use conclave_protocol::engine_status::EngineStatus;
+    use conclave_protocol::evidence::{Accusation, Subject};
+    use conclave_protocol::frames::client_wire::StatusDetails;
+    use conclave_protocol::membership::Member;
+    use conclave_protocol::quorum::Faults;
+    use conclave_protocol::types::{Epoch, ReplicaId, Sequence, View};
 
     fn four() -> Quorums {
         Faults::Byzantine.of(4)

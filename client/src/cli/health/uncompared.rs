@@ -2,7 +2,7 @@
 //! ledgers cannot be compared with the others.
 
 use conclave_client_lib::internal::ReplicaStatus;
-use conclave_consensus::common::types::{ReplicaId, Sequence};
+use conclave_protocol::types::{ReplicaId, Sequence};
 use std::collections::BTreeSet;
 use std::time::Duration;
 

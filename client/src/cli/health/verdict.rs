@@ -2,9 +2,9 @@
 
 use conclave_client_lib::internal::ReplicaStatus;
 use conclave_config::ExitCode;
-use conclave_consensus::clients::frames::client_wire::NodeStatus;
-use conclave_consensus::common::engine_status::ReplicaRole;
-use conclave_consensus::common::quorum::{Faults, Quorums};
+use conclave_protocol::engine_status::ReplicaRole;
+use conclave_protocol::frames::client_wire::NodeStatus;
+use conclave_protocol::quorum::{Faults, Quorums};
 
 use super::connectivity::Connectivity;
 use crate::cli::output::{Failure, printable_start};

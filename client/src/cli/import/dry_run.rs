@@ -6,7 +6,7 @@ use conclave_client_lib::sealing::Seals;
 use conclave_client_lib::text::{insert_bytes, thousands};
 use conclave_config::ExitCode;
 use conclave_config::home::seals_file::SealsFile;
-use conclave_consensus::common::membership::Role;
+use conclave_protocol::membership::Role;
 use serde_json::{Map, json};
 
 use super::input::{Input, Reading};

@@ -4,8 +4,8 @@
 use conclave_client_lib::sealing::Seals;
 use conclave_config::ExitCode;
 use conclave_config::program::streams::open_input;
-use conclave_consensus::clients::sealing::Withheld;
-use conclave_consensus::common::membership::Limits;
+use conclave_protocol::membership::Limits;
+use conclave_protocol::sealing::Withheld;
 use conclave_records::exported::{has_placeholder, is_export, was_decrypted};
 use conclave_records::{KeySource, Options, ParsedRecord, Record, RecordError, Records, open};
 use conclave_system::files::is_regular;

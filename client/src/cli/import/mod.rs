@@ -18,8 +18,8 @@ use conclave_client_lib::sealing::Seals;
 use conclave_client_lib::text::{shown, thousands};
 use conclave_client_lib::{Client, ClientError, Committed};
 use conclave_config::ExitCode;
-use conclave_consensus::common::kv::Transaction;
-use conclave_consensus::common::membership::Limits;
+use conclave_protocol::kv::Transaction;
+use conclave_protocol::membership::Limits;
 use conclave_records::{
     Header, KeySource, Layout, Options, ParsedRecord, Quotes, RecordError, Repeats, Syntax,
     parse_encoding, parse_separator,

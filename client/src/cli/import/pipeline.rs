@@ -11,12 +11,10 @@
 //! the end of the file.
 
 use conclave_client_lib::{ClientError, Committed, ErrorKind};
-use conclave_consensus::common::kv::{
-    Compare, Operation, OperationResult, Relation, Target, Transaction,
-};
-use conclave_consensus::common::wire;
 use conclave_crypto::digest::{Digest, digest};
 use conclave_crypto::envelope::sealed_bytes;
+use conclave_protocol::kv::{Compare, Operation, OperationResult, Relation, Target, Transaction};
+use conclave_protocol::wire;
 use conclave_records::{ParsedRecord, Record, RecordError};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
@@ -410,9 +408,9 @@ where
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_consensus::common::kv::KeyValue;
-    use conclave_consensus::common::outcome::Refusal;
-    use conclave_consensus::common::types::Sequence;
+    use conclave_protocol::kv::KeyValue;
+    use conclave_protocol::outcome::Refusal;
+    use conclave_protocol::types::Sequence;
     use std::collections::BTreeMap;
     use std::sync::{Arc, Mutex};
 

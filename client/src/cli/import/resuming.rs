@@ -2,9 +2,9 @@
 
 use conclave_client_lib::Client;
 use conclave_client_lib::text::thousands;
-use conclave_consensus::clients::frames::page_wire::PageQuery;
-use conclave_consensus::common::kv::call::{Entry, KeyRange, Range};
 use conclave_crypto::{Digest, digest};
+use conclave_protocol::frames::page_wire::PageQuery;
+use conclave_protocol::kv::call::{Entry, KeyRange, Range};
 use conclave_records::{ParsedRecord, Record, RecordError};
 use std::collections::HashMap;
 use std::io::Write as _;

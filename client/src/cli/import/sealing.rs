@@ -5,8 +5,8 @@
 
 use conclave_client_lib::sealing::{Seal, Seals};
 use conclave_client_lib::{Client, ClientError, Committed};
-use conclave_consensus::common::kv::{HasValues as _, OperationResult, Target, Transaction};
 use conclave_crypto::Digest;
+use conclave_protocol::kv::{HasValues as _, OperationResult, Target, Transaction};
 use conclave_records::ParsedRecord;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

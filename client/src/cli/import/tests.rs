@@ -52,7 +52,7 @@ fn the_largest_record_takes_all_room_that_a_transaction_has() {
     let value = vec![7; reading.record_bytes_max - 1];
     let sent = Arc::new(std::sync::Mutex::new(0));
     let submit = |transaction: Transaction| {
-        *sent.lock().unwrap() = conclave_consensus::common::wire::encode(&transaction).len();
+        *sent.lock().unwrap() = conclave_protocol::wire::encode(&transaction).len();
         async { Err(ClientError::Stopped) }
     };
     let progress = Progress { records: u64::MAX - 1, ..Progress::start() };

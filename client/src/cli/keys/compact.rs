@@ -3,8 +3,8 @@
 use clap::Args;
 use conclave_client_lib::{CallFailure, ClientError};
 use conclave_config::ExitCode;
-use conclave_consensus::common::kv::call::{Call, CallError, Revision};
-use conclave_consensus::common::outcome::Refusal;
+use conclave_protocol::kv::call::{Call, CallError, Revision};
+use conclave_protocol::outcome::Refusal;
 use serde_json::json;
 
 use crate::cli::common::Common;

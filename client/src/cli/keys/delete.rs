@@ -4,7 +4,7 @@ use clap::Args;
 use conclave_client_lib::Client;
 use conclave_client_lib::text::{escaped, insert_bytes, thousands};
 use conclave_config::ExitCode;
-use conclave_consensus::common::kv::{Operation, OperationResult, Transaction, prefix_end};
+use conclave_protocol::kv::{Operation, OperationResult, Transaction, prefix_end};
 use serde_json::{Map, Value};
 use std::ffi::OsString;
 

@@ -1,15 +1,15 @@
 //! The two ways in which `get` reads keys: at one revision, or, before the switch to cluster version 2 and for a
 //! receipt, by one transaction for each page.
 
+use conclave_client_core::page_reader::Paged;
 use conclave_client_lib::browse::{BrowseError, Browser};
 use conclave_client_lib::internal::{self, retry_unavailable};
 use conclave_client_lib::sealing::Protection;
 use conclave_client_lib::{CallFailure, Client, ClientError, Committed};
-use conclave_consensus::clients::client::page_reader::Paged;
-use conclave_consensus::clients::frames::page_wire::{PageEntry, PageQuery};
-use conclave_consensus::clients::receipt::AnyReceipt;
-use conclave_consensus::common::kv::KeyValue;
-use conclave_consensus::common::kv::call::{LeaseId, Revision};
+use conclave_protocol::frames::page_wire::{PageEntry, PageQuery};
+use conclave_protocol::kv::KeyValue;
+use conclave_protocol::kv::call::{LeaseId, Revision};
+use conclave_protocol::receipt::AnyReceipt;
 use serde_json::{Map, Value, json};
 
 use super::pages::{Page, Pages};

@@ -1,7 +1,7 @@
 //! Reads a range in pages, because one answer carries at most 1 MiB.
 
 use conclave_client_lib::{Client, ClientError, Committed};
-use conclave_consensus::common::kv::{KeyValue, prefix_end};
+use conclave_protocol::kv::{KeyValue, prefix_end};
 
 /// The keys of a range that are still to be read.
 pub(crate) struct Pages<'a> {

@@ -4,7 +4,7 @@ use clap::Args;
 use conclave_client_lib::text::insert_bytes;
 use conclave_client_lib::{Client, ClientError};
 use conclave_config::ExitCode;
-use conclave_consensus::common::kv::call::{self, LeaseId, OpResult, PutLease, Response};
+use conclave_protocol::kv::call::{self, LeaseId, OpResult, PutLease, Response};
 use serde_json::{Map, Value};
 use std::ffi::OsString;
 use std::io::IsTerminal as _;

@@ -5,8 +5,8 @@ use conclave_client_lib::script;
 use conclave_client_lib::text::{insert_bytes, one_line, printable};
 use conclave_client_lib::transaction::writes;
 use conclave_config::ExitCode;
-use conclave_consensus::common::kv::call::{self, Call, Op, OpResult, Response};
-use conclave_consensus::common::kv::{Operation, OperationResult};
+use conclave_protocol::kv::call::{self, Call, Op, OpResult, Response};
+use conclave_protocol::kv::{Operation, OperationResult};
 use serde_json::{Map, Value, json};
 
 use crate::cli::common::receipt_file::ReceiptTo;

@@ -3,7 +3,7 @@
 use conclave_client_lib::browse::BrowseError;
 use conclave_client_lib::{CallFailure, ClientError, ErrorKind};
 use conclave_config::ExitCode;
-use conclave_consensus::common::kv::call::CallError;
+use conclave_protocol::kv::call::CallError;
 use std::error::Error as _;
 
 use crate::cli::output::Failure;

@@ -3,10 +3,10 @@
 use conclave_client_lib::browse::Browser;
 use conclave_client_lib::{Client, WatchError, WatchOptions, Watcher};
 use conclave_config::ExitCode;
-use conclave_consensus::clients::frames::page_wire::Tip;
-use conclave_consensus::clients::sealing::inputs::envelopes_in;
-use conclave_consensus::common::kv::call::{Entry, EventKind, Revision};
 use conclave_crypto::envelope::is_marked;
+use conclave_protocol::frames::page_wire::Tip;
+use conclave_protocol::kv::call::{Entry, EventKind, Revision};
+use conclave_protocol::sealing::inputs::envelopes_in;
 use conclave_records::jsonb;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

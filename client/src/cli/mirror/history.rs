@@ -3,11 +3,11 @@
 
 use conclave_client_lib::browse::{BrowseError, Browser, Moment};
 use conclave_config::ExitCode;
-use conclave_consensus::clients::frames::past_wire::CHANGES_MAX;
-use conclave_consensus::common::kv::call::KeyRange;
-use conclave_consensus::common::past::{Cursor, Place, Selection};
-use conclave_consensus::common::types::Sequence;
 use conclave_crypto::Digest;
+use conclave_protocol::frames::past_wire::CHANGES_MAX;
+use conclave_protocol::kv::call::KeyRange;
+use conclave_protocol::past::{Cursor, Place, Selection};
+use conclave_protocol::types::Sequence;
 use conclave_records::jsonb;
 use serde_json::json;
 use std::collections::BTreeSet;

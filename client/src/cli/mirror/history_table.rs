@@ -1,8 +1,8 @@
 //! The tables of `mirror --history`: NAME_history has the changes, and NAME_history_mirror says how far they go.
 
-use conclave_consensus::common::past::Place;
-use conclave_consensus::common::types::{RequestPosition, Sequence};
 use conclave_crypto::Digest;
+use conclave_protocol::past::Place;
+use conclave_protocol::types::{RequestPosition, Sequence};
 use tokio_postgres::types::ToSql;
 
 use super::claim::{Claim, SUFFIX};

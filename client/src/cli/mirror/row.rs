@@ -1,7 +1,7 @@
 //! Chooses the columns that hold a value.
 
 use conclave_client_lib::sealing::Protection;
-use conclave_consensus::common::kv::call::Entry;
+use conclave_protocol::kv::call::Entry;
 use conclave_records::jsonb;
 use std::borrow::Cow;
 

@@ -1,8 +1,8 @@
 //! A mirror's two tables: NAME has the rows, and NAME_mirror has one row that says what they are a copy of.
 
-use conclave_consensus::common::kv::call::Revision;
-use conclave_consensus::common::types::Sequence;
 use conclave_crypto::{Digest, digest};
+use conclave_protocol::kv::call::Revision;
+use conclave_protocol::types::Sequence;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicI64, Ordering};

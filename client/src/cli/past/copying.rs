@@ -1,8 +1,8 @@
 //! Reads a whole selection as lines, and copies it to a file.
 
 use conclave_client_lib::text::thousands;
-use conclave_consensus::clients::frames::past_wire::CHANGES_MAX;
-use conclave_consensus::common::past::Selection;
+use conclave_protocol::frames::past_wire::CHANGES_MAX;
+use conclave_protocol::past::Selection;
 use conclave_records::sheet::HISTORY;
 use serde_json::{Value, json};
 

@@ -3,12 +3,12 @@
 use conclave_client_lib::sealing::Protection;
 use conclave_client_lib::text::cell;
 use conclave_client_lib::{Client, ClientError};
-use conclave_consensus::common::applications::{EventHead, EventId, EventRecord};
-use conclave_consensus::common::kv::call::{Entry, PutLease};
-use conclave_consensus::common::past::{Cause, Change, Origin, Place};
-use conclave_consensus::common::wire;
 use conclave_crypto::Digest;
 use conclave_crypto::envelope::Envelope;
+use conclave_protocol::applications::{EventHead, EventId, EventRecord};
+use conclave_protocol::kv::call::{Entry, PutLease};
+use conclave_protocol::past::{Cause, Change, Origin, Place};
+use conclave_protocol::wire;
 use serde_json::{Map, Value, json};
 
 use super::Zone;

@@ -4,10 +4,10 @@ use conclave_archive::{Archive, ArchiveError};
 use conclave_client_lib::Client;
 use conclave_client_lib::browse::{Browser, Located, Mark, Moment};
 use conclave_config::ExitCode;
-use conclave_consensus::clients::frames::past_wire::CHANGES_MAX;
-use conclave_consensus::common::kv::call::{KeyRange, PutLease};
-use conclave_consensus::common::past::{Change, Page, Place, Selection};
-use conclave_consensus::common::types::{Sequence, Timestamp};
+use conclave_protocol::frames::past_wire::CHANGES_MAX;
+use conclave_protocol::kv::call::{KeyRange, PutLease};
+use conclave_protocol::past::{Change, Page, Place, Selection};
+use conclave_protocol::types::{Sequence, Timestamp};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use tokio::sync::mpsc;
@@ -333,7 +333,7 @@ fn locate_in(archive: &mut Archive, moment: Moment) -> Result<Located, ArchiveEr
             ));
         }
         Moment::After(height) => height,
-        Moment::Now | _ => archive.claimed_height()?.unwrap_or(archive.first_block()),
+        Moment::Now => archive.claimed_height()?.unwrap_or(archive.first_block()),
     };
     Ok(Located::new(height, Some(archive.header(height)?.timestamp), None))
 }

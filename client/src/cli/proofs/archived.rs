@@ -2,9 +2,9 @@
 
 use conclave_client_lib::browse::Change;
 use conclave_config::ExitCode;
-use conclave_consensus::clients::receipt::Facts;
-use conclave_consensus::common::key_changes::changes_of;
-use conclave_consensus::common::types::{RequestPosition, Sequence};
+use conclave_protocol::key_changes::changes_of;
+use conclave_protocol::receipt::Facts;
+use conclave_protocol::types::{RequestPosition, Sequence};
 
 use crate::cli::common::archive_option::ArchiveSource;
 use crate::cli::output::Failure;

@@ -2,13 +2,12 @@
 
 use clap::Args;
 use conclave_client_lib::browse::{Block, BlockRequest, BrowseError, Browser, Signer};
-use conclave_config::Attribution;
-use conclave_config::{ExitCode, date};
-use conclave_consensus::clients::account::Account;
-use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::common::outcome::Outcome;
-use conclave_consensus::common::types::Sequence;
-use conclave_consensus::common::wire;
+use conclave_config::{Attribution, ExitCode, date};
+use conclave_protocol::account::Account;
+use conclave_protocol::membership::Genesis;
+use conclave_protocol::outcome::Outcome;
+use conclave_protocol::types::Sequence;
+use conclave_protocol::wire;
 use serde::{Serialize, Serializer};
 use serde_json::{Map, Value, json};
 

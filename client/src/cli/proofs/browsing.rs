@@ -3,7 +3,7 @@
 use conclave_client_lib::browse::{Author, BrowseError, Browser, Gap, Mark, Suspect};
 use conclave_client_lib::text::shown;
 use conclave_config::Attribution;
-use conclave_consensus::common::types::Sequence;
+use conclave_protocol::types::Sequence;
 use serde_json::{Map, Value};
 
 use crate::cli::output::{Failure, warn};

@@ -9,12 +9,10 @@ use conclave_client_lib::browse::{BrowseError, Browser};
 use conclave_client_lib::text::shown;
 use conclave_config::home::node_config::{FILE_NAME, NodeConfig};
 use conclave_config::{Attribution, ExitCode, genesis};
-use conclave_consensus::agreement::evidence::{
-    Accusation, EVIDENCE_BYTES_MAX, EvidenceFile, Proven,
-};
-use conclave_consensus::common::epoch_chain::EpochChain;
-use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::common::protocols::Protocol;
+use conclave_protocol::epoch_chain::EpochChain;
+use conclave_protocol::evidence::{Accusation, EVIDENCE_BYTES_MAX, EvidenceFile, Proven};
+use conclave_protocol::membership::Genesis;
+use conclave_protocol::protocols::Protocol;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;

@@ -2,9 +2,9 @@
 
 use conclave_client_lib::text::{thousands, to_base64};
 use conclave_config::date;
-use conclave_consensus::clients::account::{self, Account};
-use conclave_consensus::clients::call_json::{bytes, merged};
-use conclave_consensus::clients::receipt::{Facts, RequestFacts, ValueFacts};
+use conclave_protocol::account::{self, Account};
+use conclave_protocol::call_json::{bytes, merged};
+use conclave_protocol::receipt::{Facts, RequestFacts, ValueFacts};
 use conclave_verdict::{Place, Verified};
 use data_encoding::HEXLOWER;
 use serde::Serialize;

@@ -4,7 +4,7 @@ use clap::Args;
 use conclave_client_lib::browse::{BrowseError, Browser, Change, History, HistoryOptions};
 use conclave_client_lib::text::{cell, insert_bytes};
 use conclave_config::{ExitCode, date};
-use conclave_consensus::common::key_changes::KeyChange;
+use conclave_protocol::key_changes::KeyChange;
 use serde_json::{Map, Value, json};
 use std::ffi::OsString;
 

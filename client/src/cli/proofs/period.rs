@@ -3,8 +3,8 @@
 use clap::Args;
 use conclave_client_lib::text::thousands;
 use conclave_config::ExitCode;
-use conclave_consensus::common::kv::call::KeyRange;
-use conclave_consensus::common::past::Selection;
+use conclave_protocol::kv::call::KeyRange;
+use conclave_protocol::past::Selection;
 use conclave_records::Layout;
 use std::path::PathBuf;
 

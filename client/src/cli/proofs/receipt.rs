@@ -3,10 +3,10 @@
 use clap::{Args, Subcommand};
 use conclave_client_lib::text::parse_duration;
 use conclave_config::{ExitCode, genesis};
-use conclave_consensus::clients::receipt::{
+use conclave_protocol::membership::Genesis;
+use conclave_protocol::receipt::{
     AnyReceipt, Demand, Facts, Receipt, SignerCount, VerifiedReceipt,
 };
-use conclave_consensus::common::membership::Genesis;
 use conclave_verdict::{Place, Verified, demand, fault_of_age};
 use serde_json::json;
 use std::path::{Path, PathBuf};

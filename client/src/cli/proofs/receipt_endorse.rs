@@ -1,13 +1,12 @@
 //! `conclave receipt endorse`: collects the attestations of all voters for a receipt.
 
 use super::receipt_reading::verify;
-use crate::cli::common::write_out;
-use crate::cli::common::{Common, closing, require_proofs};
+use crate::cli::common::{Common, closing, require_proofs, write_out};
 use crate::cli::output::{Failure, Format, print, print_json, printable, warn};
 use clap::Args;
 use conclave_client_lib::browse::Browser;
 use conclave_config::{Attribution, ExitCode};
-use conclave_consensus::clients::receipt::Demand;
+use conclave_protocol::receipt::Demand;
 use conclave_verdict::Verified;
 use serde_json::{Value, json};
 use std::path::PathBuf;

@@ -3,8 +3,8 @@
 use crate::cli::output::{Failure, warn};
 use conclave_config::ExitCode;
 use conclave_config::program::streams::open_input;
-use conclave_consensus::clients::receipt::{AnyReceipt, Demand, DemandError, RECEIPT_BYTES_MAX};
-use conclave_consensus::common::membership::Genesis;
+use conclave_protocol::membership::Genesis;
+use conclave_protocol::receipt::{AnyReceipt, Demand, DemandError, RECEIPT_BYTES_MAX};
 use conclave_verdict::{Verified, text_of};
 use std::io::Read as _;
 use std::path::Path;

@@ -1,17 +1,15 @@
 //! The fields `compares`, `succeeded` and `results`: the operations of a request that ran, with their results. Scripts read them.
-//! The [`Account`](conclave_consensus::clients::account::Account) beside them has everything.
+//! The [`Account`](conclave_protocol::account::Account) beside them has everything.
 
-use conclave_consensus::clients::call_json::{self, bytes, merged};
-use conclave_consensus::clients::receipt::{application_words, call_words};
-use conclave_consensus::common::applications::Write;
-use conclave_consensus::common::kv::call::{self, Call, Op, OpResult, Response};
-use conclave_consensus::common::kv::{
-    Answer, Compare, Operation, OperationResult, Target, Transaction,
-};
-use conclave_consensus::common::message::RequestBody;
-use conclave_consensus::common::outcome::Outcome;
-use conclave_consensus::common::wire;
-use conclave_consensus::execution::governance::{self, Reply, extended};
+use conclave_protocol::applications::Write;
+use conclave_protocol::call_json::{self, bytes, merged};
+use conclave_protocol::governance::{self, Reply, extended};
+use conclave_protocol::kv::call::{self, Call, Op, OpResult, Response};
+use conclave_protocol::kv::{Answer, Compare, Operation, OperationResult, Target, Transaction};
+use conclave_protocol::message::RequestBody;
+use conclave_protocol::outcome::Outcome;
+use conclave_protocol::receipt::{application_words, call_words};
+use conclave_protocol::wire;
 use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};

@@ -3,9 +3,9 @@
 use clap::{Args, Subcommand};
 use conclave_client_lib::text::insert_bytes;
 use conclave_config::{ExitCode, genesis};
-use conclave_consensus::clients::lock::{Fence, FencingToken, TokenError, VerifiedToken};
-use conclave_consensus::common::kv::call::Revision;
-use conclave_consensus::common::membership::Genesis;
+use conclave_protocol::kv::call::Revision;
+use conclave_protocol::lock::{Fence, FencingToken, TokenError, VerifiedToken};
+use conclave_protocol::membership::Genesis;
 use serde_json::{Map, Value, json};
 use std::ffi::OsString;
 use std::path::PathBuf;

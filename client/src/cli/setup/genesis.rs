@@ -8,7 +8,7 @@ use conclave_config::genesis::warnings::warnings;
 use conclave_config::home::first_homes;
 use conclave_config::home::members_file::MembersFile;
 use conclave_config::program::command_line::on_disk;
-use conclave_consensus::common::protocols::Algorithm;
+use conclave_protocol::protocols::Algorithm;
 use serde_json::json;
 use std::path::PathBuf;
 

@@ -5,7 +5,7 @@ use conclave_config::genesis::assemble::fingerprint;
 use conclave_config::home::first_homes;
 use conclave_config::home::members_file::MembersFile;
 use conclave_config::{ExitCode, genesis, shell_word};
-use conclave_consensus::execution::governance::FirstKeys;
+use conclave_protocol::governance::FirstKeys;
 use serde_json::{Value, json};
 use std::path::PathBuf;
 

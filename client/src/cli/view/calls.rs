@@ -4,8 +4,8 @@
 //! memory, and the browser stores only the keys. After a restart of the console, such a key can still be looked up. But
 //! no input can be compared with its call any more, so the application gets no further call meanwhile.
 
-use conclave_consensus::clients::json_fields::{self, Lists};
-use conclave_consensus::execution::applications::IDEMPOTENCY_MS;
+use conclave_ledger::applications::IDEMPOTENCY_MS;
+use conclave_protocol::json_fields::{self, Lists};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};

@@ -5,7 +5,7 @@ use axum::routing::get;
 use axum::{Json, Router};
 use conclave_client_lib::browse::{BrowseError, Browser, Signer};
 use conclave_config::Attribution;
-use conclave_consensus::common::types::Sequence;
+use conclave_protocol::types::Sequence;
 use serde_json::json;
 
 use super::site::{Reply, Site};

@@ -2,8 +2,8 @@
 
 use conclave_client_lib::sealing::Wrapped;
 use conclave_client_lib::text::printable_start;
-use conclave_consensus::clients::json_fields::of_object;
-use conclave_consensus::clients::sealing::inputs::OPENED;
+use conclave_protocol::json_fields::of_object;
+use conclave_protocol::sealing::inputs::OPENED;
 use conclave_records::sheet::{self, ColumnChoice};
 use data_encoding::HEXLOWER;
 use serde_json::value::RawValue;

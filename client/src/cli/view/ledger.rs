@@ -12,11 +12,11 @@ use conclave_client_lib::browse::{
 use conclave_client_lib::sealing::Protection;
 use conclave_client_lib::text::{escaped, printable};
 use conclave_config::Attribution;
-use conclave_consensus::clients::receipt::application_words;
-use conclave_consensus::common::key_changes::{KeyChange, changes};
-use conclave_consensus::common::message::SignedRequest;
-use conclave_consensus::common::types::{RequestPosition, Sequence};
-use conclave_consensus::common::wire;
+use conclave_protocol::key_changes::{KeyChange, changes};
+use conclave_protocol::message::SignedRequest;
+use conclave_protocol::receipt::application_words;
+use conclave_protocol::types::{RequestPosition, Sequence};
+use conclave_protocol::wire;
 use data_encoding::HEXUPPER_PERMISSIVE;
 use serde::Deserialize;
 use serde_json::{Value, json};

@@ -6,13 +6,11 @@ use axum::routing::post;
 use axum::{Json, Router};
 use conclave_client_lib::browse::Browser;
 use conclave_config::text::decode;
-use conclave_consensus::clients::receipt::{
-    Demand, Facts, RECEIPT_BYTES_MAX, Receipt, RequestFacts,
-};
-use conclave_consensus::common::key_changes::{KeyChange, changes};
-use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::common::types::RequestPosition;
 use conclave_crypto::envelope::Envelope;
+use conclave_protocol::key_changes::{KeyChange, changes};
+use conclave_protocol::membership::Genesis;
+use conclave_protocol::receipt::{Demand, Facts, RECEIPT_BYTES_MAX, Receipt, RequestFacts};
+use conclave_protocol::types::RequestPosition;
 use conclave_verdict::{Place, Verified};
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;

@@ -7,15 +7,13 @@ use conclave_client_lib::browse::Browser;
 use conclave_client_lib::internal::ReplicaStatus;
 use conclave_client_lib::text::to_base64;
 use conclave_config::Attribution;
-use conclave_consensus::agreement::evidence::{
-    Accusation, EvidenceFile, Proven, SignedBody, Verdict,
-};
-use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::common::message::Attestation;
-use conclave_consensus::common::protocols::Protocol;
-use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::common::{kind, wire};
 use conclave_crypto::digest::digest;
+use conclave_protocol::evidence::{Accusation, EvidenceFile, Proven, SignedBody, Verdict};
+use conclave_protocol::membership::Genesis;
+use conclave_protocol::message::Attestation;
+use conclave_protocol::protocols::Protocol;
+use conclave_protocol::types::ReplicaId;
+use conclave_protocol::{kind, wire};
 use data_encoding::HEXLOWER;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
@@ -136,10 +134,10 @@ fn content(kind: u8, body: &[u8]) -> String {
 mod tests {
     use super::*;
     use crate::cli::health::findings::tests::healthy;
-    use conclave_consensus::agreement::evidence::{Evidence, Subject};
-    use conclave_consensus::common::membership::{Limits, Member, Membership};
-    use conclave_consensus::common::types::{Epoch, Sequence, View};
     use conclave_crypto::{Digest, PublicKey, SecretKey, Signature};
+    use conclave_protocol::evidence::{Evidence, Subject};
+    use conclave_protocol::membership::{Limits, Member, Membership};
+    use conclave_protocol::types::{Epoch, Sequence, View};
 
     #[test]
     fn an_accusation_marks_nobody_and_the_one_that_most_replicas_make_is_tried_first() {

@@ -4,12 +4,12 @@ use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use conclave_client_lib::Client;
-use conclave_consensus::common::membership::Member;
-use conclave_consensus::common::types::ClientId;
-use conclave_consensus::execution::governance::{
+use conclave_crypto::Digest;
+use conclave_protocol::governance::{
     self, ClientRow, Closed, Motion, Operation, Overview, Proposal, Seating,
 };
-use conclave_crypto::Digest;
+use conclave_protocol::membership::Member;
+use conclave_protocol::types::ClientId;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;

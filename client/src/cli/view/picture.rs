@@ -2,9 +2,9 @@
 
 use super::liars::Proofs;
 use conclave_client_lib::internal::ReplicaStatus;
-use conclave_consensus::clients::frames::client_wire::NodeStatus;
-use conclave_consensus::common::roster::Stage;
-use conclave_consensus::common::types::ReplicaId;
+use conclave_protocol::frames::client_wire::NodeStatus;
+use conclave_protocol::roster::Stage;
+use conclave_protocol::types::ReplicaId;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,7 +13,7 @@ use crate::cli::health::connectivity::Connectivity;
 use crate::cli::health::findings::{Cluster, Finding, examine};
 use crate::cli::health::verdict::has_forgotten;
 use crate::cli::output::printable_start;
-use conclave_consensus::common::quorum::Faults;
+use conclave_protocol::quorum::Faults;
 
 /// Characters shown of a replica's role.
 const ROLE_MAX: usize = 24;
@@ -172,7 +172,7 @@ mod tests {
     use super::*;
     use crate::cli::health::findings::tests::{details, healthy};
     use crate::cli::health::status::tests::row;
-    use conclave_consensus::common::protocols::Algorithm;
+    use conclave_protocol::protocols::Algorithm;
 
     fn of(rows: &[ReplicaStatus]) -> Value {
         let (sizes, protocol) = (Faults::Byzantine.of(4), Algorithm::Pbft);

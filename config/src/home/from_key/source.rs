@@ -18,10 +18,10 @@ use crate::genesis::{self, join_file};
 use crate::home::members_file::{self, MembersFile};
 use crate::home::node_config::{self, NodeConfig};
 use crate::home::{self, FirstOwner, InitOptions, NewReplica, replica_keys};
-use conclave_consensus::common::membership::{Genesis, Member};
-use conclave_consensus::common::protocols::Protocol;
-use conclave_consensus::common::version::ClusterVersion;
 use conclave_crypto::SecretKey;
+use conclave_protocol::membership::{Genesis, Member};
+use conclave_protocol::protocols::Protocol;
+use conclave_protocol::version::ClusterVersion;
 use conclave_system::lock::DirectoryLock;
 use std::path::{Path, PathBuf};
 

@@ -1,14 +1,14 @@
 //! Finds the changes of a revision for a feed: in memory if they are recent, and else in the changelog.
 
-use crate::common::kv::call::Revision;
-use crate::common::table::StorageError;
-use crate::common::types::ClientId;
-use crate::execution::changelog::{self, BlockChanges, ReadError};
-use crate::execution::kv::Revisions;
-use crate::execution::ledger::LedgerHandle;
-use crate::execution::storage::Storage;
 use crate::host::{Debts, Offence};
 use conclave_crypto::mistake;
+use conclave_ledger::changelog::{self, BlockChanges, ReadError};
+use conclave_ledger::kv::Revisions;
+use conclave_ledger::ledger::LedgerHandle;
+use conclave_ledger::storage::Storage;
+use conclave_protocol::kv::call::Revision;
+use conclave_protocol::table::StorageError;
+use conclave_protocol::types::ClientId;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;

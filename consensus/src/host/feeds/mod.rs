@@ -9,17 +9,17 @@ mod blocks;
 mod tests;
 
 use super::Offence;
-use crate::clients::frames::feed_wire::{
+use blocks::Blocks;
+use conclave_ledger::changelog::{self, BlockChanges, ReadError};
+use conclave_ledger::ledger::LedgerHandle;
+use conclave_ledger::storage::Storage;
+use conclave_protocol::frames::feed_wire::{
     CREDIT_BYTES, Change, Demand, FeedId, Filter, Report, Request, UNREPORTED_MAX, start_of,
 };
-use crate::common::kv::call::{Position, Revision};
-use crate::common::table::StorageError;
-use crate::common::types::ClientId;
-use crate::common::wire::FRAME_BYTES_MAX;
-use crate::execution::changelog::{self, BlockChanges, ReadError};
-use crate::execution::ledger::LedgerHandle;
-use crate::execution::storage::Storage;
-use blocks::Blocks;
+use conclave_protocol::kv::call::{Position, Revision};
+use conclave_protocol::table::StorageError;
+use conclave_protocol::types::ClientId;
+use conclave_protocol::wire::FRAME_BYTES_MAX;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -86,7 +86,7 @@ pub fn feed_request(frame: &[u8]) -> (Option<Request>, Offence) {
 }
 
 impl<S: Storage, C: Copy + Ord> FeedHost<S, C> {
-    /// A host without feeds. `heartbeat_ms` is [`HEARTBEAT_MS`](crate::clients::frames::feed_wire::HEARTBEAT_MS) outside the
+    /// A host without feeds. `heartbeat_ms` is [`HEARTBEAT_MS`](conclave_protocol::frames::feed_wire::HEARTBEAT_MS) outside the
     /// simulator.
     #[must_use]
     pub fn new(ledger: LedgerHandle<S>, recent: Arc<RecentChanges>, heartbeat_ms: u64) -> Self {

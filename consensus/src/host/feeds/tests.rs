@@ -1,10 +1,11 @@
 use super::*;
-use crate::clients::frames::feed_wire::{FEEDS_MAX, HEARTBEAT_MS};
-use crate::common::kv::Transaction;
-use crate::common::kv::call::{Call, Delete, KeyRange, Op, Put, Txn};
-use crate::execution::executor::fixture::{ADMIN, counted, key};
-use crate::execution::executor::switched::Store;
-use crate::execution::memory_storage::MemoryStorage;
+use conclave_ledger::fixture::counted;
+use conclave_ledger::fixture::switched::Store;
+use conclave_ledger::memory_storage::MemoryStorage;
+use conclave_protocol::fixture::{ADMIN, key};
+use conclave_protocol::frames::feed_wire::{FEEDS_MAX, HEARTBEAT_MS};
+use conclave_protocol::kv::Transaction;
+use conclave_protocol::kv::call::{Call, Delete, KeyRange, Op, Put, Txn};
 use std::sync::atomic::Ordering::Relaxed;
 
 /// A ledger and its feeds. Each connection has one feed, and is its name.

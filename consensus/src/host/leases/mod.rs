@@ -9,8 +9,8 @@ mod tests;
 mod timers;
 mod voter;
 
-use crate::common::kv::lease_vote::Vote;
-use crate::common::message::RequestKey;
+use conclave_protocol::kv::lease_vote::Vote;
+use conclave_protocol::message::RequestKey;
 
 pub(super) use timers::LeaseTimers;
 pub(super) use voter::LeaseVoter;

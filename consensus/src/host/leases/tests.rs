@@ -1,21 +1,22 @@
 //! The timers on a real ledger, and the voter on the statuses of an engine.
 
 use super::*;
-use crate::clients::frames::lease_timers::TimerQuery;
-use crate::common::engine_status::{EngineStatus, ReplicaRole};
-use crate::common::kv::call::{LeaseCall, LeaseId};
-use crate::common::message::SignedRequest;
-use crate::common::outcome::Found;
-use crate::common::quorum::Faults;
-use crate::common::roster::Roster;
-use crate::common::table::Table;
-use crate::common::types::{Epoch, ReplicaId, Sequence, Timestamp};
-use crate::common::wire;
-use crate::execution::executor::fixture::{ADMIN, genesis, key, open};
-use crate::execution::leases::fixture::Leasing;
-use crate::execution::storage::TableReader;
 use crate::host::Notices;
 use conclave_crypto::digest::Digest;
+use conclave_ledger::fixture::leasing::Leasing;
+use conclave_ledger::fixture::open;
+use conclave_ledger::storage::TableReader;
+use conclave_protocol::engine_status::{EngineStatus, ReplicaRole};
+use conclave_protocol::fixture::{ADMIN, genesis, key};
+use conclave_protocol::frames::lease_timers::TimerQuery;
+use conclave_protocol::kv::call::{LeaseCall, LeaseId};
+use conclave_protocol::message::SignedRequest;
+use conclave_protocol::outcome::Found;
+use conclave_protocol::quorum::Faults;
+use conclave_protocol::roster::Roster;
+use conclave_protocol::table::Table;
+use conclave_protocol::types::{Epoch, ReplicaId, Sequence, Timestamp};
+use conclave_protocol::wire;
 use std::sync::Arc;
 
 /// The timers of replica 0.

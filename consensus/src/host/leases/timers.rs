@@ -11,21 +11,21 @@
 //! The rows are local. If a crash loses some, leases only last longer.
 
 use super::LeaseNews;
-use crate::clients::frames::lease_timers::TimerQuery;
-use crate::common::kv::call::LeaseId;
-use crate::common::kv::lease_vote::Vote;
-use crate::common::outcome::{Found, State};
-use crate::common::size::LARGE_BYTES;
-use crate::common::table::{StorageError, Table};
-use crate::common::types::{RequestPosition, Sequence};
-use crate::common::wire;
-use crate::execution::executor::Executor;
-use crate::execution::leases::Record;
-use crate::execution::ledger::{parse, read};
-use crate::execution::state_machine::StateMachine;
-use crate::execution::storage::{Durability, Storage, WriteBatch};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::mistake;
+use conclave_ledger::executor::Executor;
+use conclave_ledger::leases::Record;
+use conclave_ledger::ledger::{parse, read};
+use conclave_ledger::state_machine::StateMachine;
+use conclave_ledger::storage::{Durability, Storage, WriteBatch};
+use conclave_protocol::frames::lease_timers::TimerQuery;
+use conclave_protocol::kv::call::LeaseId;
+use conclave_protocol::kv::lease_vote::Vote;
+use conclave_protocol::outcome::{Found, State};
+use conclave_protocol::size::LARGE_BYTES;
+use conclave_protocol::table::{StorageError, Table};
+use conclave_protocol::types::{RequestPosition, Sequence};
+use conclave_protocol::wire;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A replica votes this long after the time to live has passed, milliseconds.

@@ -5,13 +5,13 @@
 //! the renewals.
 
 use super::LeaseNews;
-use crate::common::engine_status::{EngineStatus, ReplicaRole};
-use crate::common::kv::lease_vote::Vote;
-use crate::common::message::SignedRequest;
-use crate::common::roster::Roster;
-use crate::common::types::{Epoch, RequestNumber, SessionId, Timestamp};
 use crate::host::Notices;
 use conclave_crypto::mistake;
+use conclave_protocol::engine_status::{EngineStatus, ReplicaRole};
+use conclave_protocol::kv::lease_vote::Vote;
+use conclave_protocol::message::SignedRequest;
+use conclave_protocol::roster::Roster;
+use conclave_protocol::types::{Epoch, RequestNumber, SessionId, Timestamp};
 use std::sync::Arc;
 
 /// The time between two ticks of the timers, milliseconds.

@@ -1,15 +1,16 @@
 use super::*;
-use crate::common::decision::Committed;
-use crate::common::kv::Transaction;
-use crate::common::message::{Batch, Change};
-use crate::common::types::Timestamp;
-use crate::execution::executor::Replay;
-use crate::execution::executor::fixture::{self, ADMIN, Ledger, genesis};
-use crate::execution::executor::switched::switch;
-use crate::execution::kv::KeyValueStore;
-use crate::execution::ledger::{Verified, execute_again, verify};
-use crate::execution::memory_storage::MemoryStorage;
-use crate::execution::storage::{Durability, TableReader as _, WriteBatch};
+use conclave_ledger::executor::Replay;
+use conclave_ledger::fixture::switched::switch;
+use conclave_ledger::fixture::{self, Ledger};
+use conclave_ledger::kv::KeyValueStore;
+use conclave_ledger::ledger::{Verified, execute_again, verify};
+use conclave_ledger::memory_storage::MemoryStorage;
+use conclave_ledger::storage::{Durability, TableReader as _, WriteBatch};
+use conclave_protocol::decision::Committed;
+use conclave_protocol::fixture::{ADMIN, genesis};
+use conclave_protocol::kv::Transaction;
+use conclave_protocol::message::{Batch, Change};
+use conclave_protocol::types::Timestamp;
 
 /// Blocks are a second apart, so this keeps about six.
 const RETENTION: Retention = Retention { keep_ms: 5_000, snapshot_after_bytes: 0 };

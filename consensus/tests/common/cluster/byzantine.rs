@@ -6,15 +6,15 @@ use crate::common::Ledger;
 use crate::common::driver::journal_of;
 use crate::common::fixture::replica_key;
 use crate::common::start::Startable;
-use conclave_consensus::agreement::byzantine::rejoin_marker;
-use conclave_consensus::agreement::engine::Input;
-use conclave_consensus::agreement::statements::certificate::Statement;
-use conclave_consensus::agreement::tendermint::Tendermint;
-use conclave_consensus::common::message::{Checkpoint, CheckpointCertificate, CheckpointVote};
-use conclave_consensus::common::types::{ReplicaId, Sequence};
 use conclave_consensus::host::ReplicaOutput;
 use conclave_crypto::digest::{Digest, digest};
 use conclave_crypto::signature::Signed;
+use conclave_engines::byzantine::rejoin_marker;
+use conclave_engines::engine::Input;
+use conclave_engines::tendermint::Tendermint;
+use conclave_protocol::message::{Checkpoint, CheckpointCertificate, CheckpointVote};
+use conclave_protocol::statements::certificate::Statement;
+use conclave_protocol::types::{ReplicaId, Sequence};
 use std::collections::BTreeMap;
 
 /// An engine whose replicas may lie.

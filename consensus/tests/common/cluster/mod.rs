@@ -19,21 +19,21 @@ use crate::common::Ledger;
 use crate::common::driver::{Driver, Gated, Journal, PendingWrites, journal_of};
 use crate::common::fixture::{EPOCH_MS, TICK_MS, client_key, genesis, limits, request};
 use crate::common::start::{Start, Startable};
-use conclave_consensus::agreement::engine::{Engine, Input, To};
-use conclave_consensus::agreement::evidence::Evidence;
-use conclave_consensus::common::decision::Committed;
-use conclave_consensus::common::engine_status::Suspicion;
+use conclave_engines::engine::{Engine, Input, To};
+use conclave_protocol::decision::Committed;
+use conclave_protocol::engine_status::Suspicion;
+use conclave_protocol::evidence::Evidence;
 
-use conclave_consensus::common::dispute::Dispute;
-use conclave_consensus::common::membership::{Genesis, Limits};
-use conclave_consensus::common::message::{
-    Batch, CheckpointCertificate, Request, RequestBody, SignedRequest,
-};
-use conclave_consensus::common::types::{
-    ReadToken, ReplicaId, RequestNumber, Sequence, SessionId, Timestamp,
-};
 use conclave_consensus::host::{ReplicaEvent, ReplicaOutput};
 use conclave_crypto::digest::{Digest, digest};
+use conclave_protocol::dispute::Dispute;
+use conclave_protocol::membership::{Genesis, Limits};
+use conclave_protocol::message::{
+    Batch, CheckpointCertificate, Request, RequestBody, SignedRequest,
+};
+use conclave_protocol::types::{
+    ReadToken, ReplicaId, RequestNumber, Sequence, SessionId, Timestamp,
+};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use std::collections::BTreeMap;

@@ -3,10 +3,10 @@
 use super::{Cluster, Clustered, Event};
 use crate::common::Ledger;
 use crate::common::driver::truncate;
-use conclave_consensus::agreement::engine::{Input, To};
-use conclave_consensus::common::decision::{Committed, RUN_BLOCKS, RUN_BYTES};
-use conclave_consensus::common::types::{ReplicaId, Sequence};
 use conclave_consensus::host::{BackgroundTask, LedgerTask, ReplicaEvent, ReplicaOutput};
+use conclave_engines::engine::{Input, To};
+use conclave_protocol::decision::{Committed, RUN_BLOCKS, RUN_BYTES};
+use conclave_protocol::types::{ReplicaId, Sequence};
 use std::sync::Arc;
 
 impl<E: Clustered> Cluster<E> {

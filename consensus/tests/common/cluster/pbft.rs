@@ -3,14 +3,14 @@
 use super::{Byzantine, Cluster};
 use crate::common::fixture::{replica_key, request};
 use crate::common::forge::Forge;
-use conclave_consensus::agreement::pbft::Pbft;
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::agreement::statements::certificate::Statement;
-use conclave_consensus::common::kind;
-use conclave_consensus::common::message::{Batch, Change, Rejoin};
-use conclave_consensus::common::types::{Epoch, ReplicaId};
 use conclave_crypto::digest::digest;
 use conclave_crypto::signature::Signed;
+use conclave_engines::pbft::Pbft;
+use conclave_engines::pbft::message::Message;
+use conclave_protocol::kind;
+use conclave_protocol::message::{Batch, Change, Rejoin};
+use conclave_protocol::statements::certificate::Statement;
+use conclave_protocol::types::{Epoch, ReplicaId};
 use std::sync::Arc;
 
 pub type PbftCluster = Cluster<Pbft>;

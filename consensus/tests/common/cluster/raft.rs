@@ -3,12 +3,12 @@
 use super::{Cluster, Clustered, Node};
 use crate::common::Ledger;
 use crate::common::cluster::wires::Wires;
-use conclave_consensus::agreement::engine::{Engine, Input};
-use conclave_consensus::agreement::raft::Raft;
-use conclave_consensus::agreement::raft::message::Message;
-use conclave_consensus::common::message::CheckpointCertificate;
-use conclave_consensus::common::types::{Epoch, Sequence};
 use conclave_consensus::host::{BackgroundTask, LedgerTask, ReplicaOutput};
+use conclave_engines::engine::{Engine, Input};
+use conclave_engines::raft::Raft;
+use conclave_engines::raft::message::Message;
+use conclave_protocol::message::CheckpointCertificate;
+use conclave_protocol::types::{Epoch, Sequence};
 use rand::RngExt;
 use std::collections::{BTreeMap, BTreeSet};
 

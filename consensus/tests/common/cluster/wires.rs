@@ -1,8 +1,8 @@
 //! The wires between replicas. Every message crosses `encode` and `decode`.
 
 use super::{Cluster, Clustered, Event};
-use conclave_consensus::agreement::engine::{Input, Reject, To};
-use conclave_consensus::common::types::ReplicaId;
+use conclave_engines::engine::{Input, Reject, To};
+use conclave_protocol::types::ReplicaId;
 use rand::RngExt;
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -11,9 +11,9 @@ use conclave_archive::{Access, Archive, ArchiveError, Memory, Store, last_reques
 use conclave_config::archive::{CREDENTIALS_FILE_NAME, Location};
 use conclave_config::home::node_config::NodeConfig;
 use conclave_config::{ExitCode, genesis};
-use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::ledger::stored_block;
+use conclave_ledger::ledger::stored_block;
+use conclave_protocol::membership::Genesis;
+use conclave_protocol::types::Sequence;
 use indicatif::ProgressBar;
 use std::fmt::Display;
 use std::path::{Path, PathBuf};

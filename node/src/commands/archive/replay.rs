@@ -13,15 +13,15 @@ use conclave_archive::{ArchiveError, Listed, Memory, Step};
 use conclave_config::program::streams::{remarks, takes_standard_output};
 use conclave_config::program::when::{When, Zone};
 use conclave_config::{ExitCode, date};
-use conclave_consensus::common::message::{BlockHeader, CheckpointCertificate};
-use conclave_consensus::common::past::Moment;
-use conclave_consensus::common::transfer_target::TransferTarget;
-use conclave_consensus::common::types::{Epoch, Sequence};
-use conclave_consensus::execution::executor;
-use conclave_consensus::execution::ledger::{Chain, StoredBlock, epoch_ends, stored_block};
-use conclave_consensus::execution::snapshot_file::{self, Chunks, SnapshotError};
 use conclave_crypto::Digest;
 use conclave_crypto::keys::KeyCache;
+use conclave_ledger::executor;
+use conclave_ledger::ledger::{Chain, StoredBlock, epoch_ends, stored_block};
+use conclave_ledger::snapshot_file::{self, Chunks, SnapshotError};
+use conclave_protocol::message::{BlockHeader, CheckpointCertificate};
+use conclave_protocol::past::Moment;
+use conclave_protocol::transfer_target::TransferTarget;
+use conclave_protocol::types::{Epoch, Sequence};
 use serde_json::json;
 use std::io::{self, BufReader, BufWriter, Write};
 use std::path::{Path, PathBuf};
@@ -159,7 +159,7 @@ impl Replay {
                 (Some(before), _) => Ok(before.height),
                 (None, first) => Err(place.error(format!("the ledger begins at {}, after {until}", zone.show(first.timestamp)))),
             },
-            Moment::Now | _ => match self.source.last_request(archive) {
+            Moment::Now => match self.source.last_request(archive) {
                 Ok(later) if later > newest && !self.accept_incomplete => Err(place.error(format!(
                     "the archive ends with block {newest}, and the replica's own ledger has a request in block {later}; take that state with `conclave-node recover`, or {ACCEPT_INCOMPLETE}"
                 ))),

@@ -1,10 +1,10 @@
 //! Calls and ordered queries of applications in `ledger show` and `ledger export`.
 
-use conclave_consensus::clients::call_json::{bytes, merged};
-use conclave_consensus::common::applications::{Answer, Kind, Request, Write};
-use conclave_consensus::common::message::{BlockResult, SignedRequest};
-use conclave_consensus::common::outcome::Outcome;
-use conclave_consensus::common::wire;
+use conclave_protocol::applications::{Answer, Kind, Request, Write};
+use conclave_protocol::call_json::{bytes, merged};
+use conclave_protocol::message::{BlockResult, SignedRequest};
+use conclave_protocol::outcome::Outcome;
+use conclave_protocol::wire;
 use serde_json::{Value, json};
 
 /// The readable form of a request that was executed as an application's, and of its result. JSON of clients and

@@ -4,23 +4,23 @@ use super::extended::Ledger;
 use super::{Home, Output, applications, calls, governance, height, print, unreadable};
 use crate::commands::{CommandError, incomplete, tell};
 use conclave_config::{ExitCode, date};
-use conclave_consensus::clients::call_json::{bytes, merged};
-use conclave_consensus::common::commit_proof::CommitCertificateText;
-use conclave_consensus::common::kv::{
-    Answer, Compare, KeyValue, Operation, OperationResult, Target, Transaction,
-};
-use conclave_consensus::common::message::{
-    BlockHeader, BlockResult, Change, CheckpointCertificate, RequestBody, SignedRequest,
-};
-use conclave_consensus::common::outcome::Outcome;
-use conclave_consensus::common::protocols::Protocol;
-use conclave_consensus::common::table::Table;
-use conclave_consensus::common::types::Sequence;
-use conclave_consensus::common::wire;
-use conclave_consensus::execution::ledger::{
+use conclave_ledger::ledger::{
     StoredBlock, certificate, floor, header, stable_certificate, stored_block,
 };
-use conclave_consensus::execution::storage::TableReader as _;
+use conclave_ledger::storage::TableReader as _;
+use conclave_protocol::call_json::{bytes, merged};
+use conclave_protocol::commit_proof::CommitCertificateText;
+use conclave_protocol::kv::{
+    Answer, Compare, KeyValue, Operation, OperationResult, Target, Transaction,
+};
+use conclave_protocol::message::{
+    BlockHeader, BlockResult, Change, CheckpointCertificate, RequestBody, SignedRequest,
+};
+use conclave_protocol::outcome::Outcome;
+use conclave_protocol::protocols::Protocol;
+use conclave_protocol::table::Table;
+use conclave_protocol::types::Sequence;
+use conclave_protocol::wire;
 use data_encoding::{BASE64, HEXLOWER};
 use serde_json::{Value, json};
 use std::io::Write;
@@ -347,7 +347,7 @@ fn key_value(entry: &KeyValue) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use super::bytes;
+    use conclave_protocol::call_json::bytes;
     use serde_json::json;
 
     #[test]

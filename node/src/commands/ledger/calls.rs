@@ -1,11 +1,11 @@
 //! Calls, and replicas' votes on leases, in `ledger show` and `ledger export`.
 
-use conclave_consensus::clients::call_json::{self, bytes};
-use conclave_consensus::common::kv::call::{Call, Implied, Reply};
-use conclave_consensus::common::kv::lease_vote::Vote;
-use conclave_consensus::common::message::{BlockResult, SignedRequest};
-use conclave_consensus::common::outcome::Outcome;
-use conclave_consensus::common::wire;
+use conclave_protocol::call_json::{self, bytes};
+use conclave_protocol::kv::call::{Call, Implied, Reply};
+use conclave_protocol::kv::lease_vote::Vote;
+use conclave_protocol::message::{BlockResult, SignedRequest};
+use conclave_protocol::outcome::Outcome;
+use conclave_protocol::wire;
 use serde_json::{Value, json};
 
 /// The readable form of a request that was executed as a call or a vote, and of its result. Before the switch none was,

@@ -2,17 +2,16 @@
 
 use super::governance;
 use conclave_config::date;
-use conclave_consensus::common::message::{BlockHeader, Change};
-use conclave_consensus::common::tagged;
-use conclave_consensus::common::types::ClientId;
-use conclave_consensus::execution::governance::{Closed, Closing, Notice, Operation, Reply};
-use conclave_consensus::execution::ledger::StoredBlock;
-use conclave_consensus::execution::registry::Registry;
 use conclave_crypto::digest::Digest;
+use conclave_ledger::ledger::StoredBlock;
+use conclave_ledger::registry::Registry;
+use conclave_protocol::governance::{Closed, Closing, Notice, Operation, Reply};
+use conclave_protocol::message::{BlockHeader, Change};
+use conclave_protocol::tagged;
+use conclave_protocol::types::ClientId;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
-use std::fmt::Display;
+use std::fmt::{self, Display};
 
 /// One decision.
 #[derive(Serialize)]

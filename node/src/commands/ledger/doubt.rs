@@ -1,7 +1,7 @@
 //! The reasons why a replica's files may not show all that the cluster has done.
 
 use crate::commands::{CommandError, incomplete, tell};
-use conclave_consensus::common::types::Sequence;
+use conclave_protocol::types::Sequence;
 
 /// A reason why blocks may be missing or wrong.
 #[derive(Clone, Debug)]

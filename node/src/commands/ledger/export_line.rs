@@ -4,18 +4,18 @@
 //! block where they stand in the text.
 
 use super::block::{Block, EXPORT_VERSION};
-use conclave_consensus::clients::json_comparison::compare;
-use conclave_consensus::common::bundle::BundlePath;
-use conclave_consensus::common::commit_proof::CommitCertificateText;
-use conclave_consensus::common::message::{
+use conclave_crypto::digest::Digest;
+use conclave_crypto::signature::{Signature, Signed};
+use conclave_ledger::ledger::StoredBlock;
+use conclave_protocol::bundle::BundlePath;
+use conclave_protocol::commit_proof::CommitCertificateText;
+use conclave_protocol::json_comparison::compare;
+use conclave_protocol::message::{
     Batch, BlockHeader, BlockResult, Change, CheckpointCertificate, Configure, Rejoin,
     SignedRequest,
 };
-use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, Timestamp};
-use conclave_consensus::common::version::Switch;
-use conclave_consensus::execution::ledger::StoredBlock;
-use conclave_crypto::digest::Digest;
-use conclave_crypto::signature::{Signature, Signed};
+use conclave_protocol::types::{Epoch, ReplicaId, Sequence, Timestamp};
+use conclave_protocol::version::Switch;
 use data_encoding::BASE64;
 use serde::Deserialize;
 use serde_json::value::RawValue;

@@ -4,14 +4,14 @@ use super::extended::Ledger;
 use super::{Home, unreadable};
 use crate::commands::{CommandError, unwritable};
 use conclave_config::Attribution;
-use conclave_consensus::agreement::evidence::{Evidence, EvidenceFile};
-use conclave_consensus::agreement::statements::certificate::CommitCertificate;
-use conclave_consensus::common::commit_proof::CommitCertificateText;
-use conclave_consensus::common::epoch_chain::{EpochChain, EpochLink};
-use conclave_consensus::common::table::{StorageError, Table};
-use conclave_consensus::common::types::{Epoch, Sequence};
-use conclave_consensus::execution::ledger::epoch_ends;
-use conclave_consensus::execution::storage::TableReader as _;
+use conclave_ledger::ledger::epoch_ends;
+use conclave_ledger::storage::TableReader as _;
+use conclave_protocol::commit_proof::CommitCertificateText;
+use conclave_protocol::epoch_chain::{EpochChain, EpochLink};
+use conclave_protocol::evidence::{Evidence, EvidenceFile};
+use conclave_protocol::statements::certificate::CommitCertificate;
+use conclave_protocol::table::{StorageError, Table};
+use conclave_protocol::types::{Epoch, Sequence};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -79,8 +79,7 @@ fn why_unproven(
             )
         }
         Some(_) => {
-            let view =
-                conclave_consensus::common::protocols::Algorithm::of(&home.genesis).view_or_term();
+            let view = conclave_protocol::protocols::Algorithm::of(&home.genesis).view_or_term();
             format!(
                 "block {height} was decided in two {view}s, and a correct replica may vote in each"
             )

@@ -1,10 +1,10 @@
 //! Requests of governance in `ledger show` and `ledger export`.
 
 use super::applications;
-use conclave_consensus::common::message::{BlockResult, SignedRequest};
-use conclave_consensus::common::outcome::Outcome;
-use conclave_consensus::common::wire;
-use conclave_consensus::execution::governance::{Operation, Reply, extended};
+use conclave_protocol::governance::{Operation, Reply, extended};
+use conclave_protocol::message::{BlockResult, SignedRequest};
+use conclave_protocol::outcome::Outcome;
+use conclave_protocol::wire;
 use serde::Serialize;
 use serde_json::{Value, json};
 

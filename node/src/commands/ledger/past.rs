@@ -6,9 +6,9 @@ use crate::commands::CommandError;
 use crate::machine;
 use crate::storage::{Kind, RocksStorage};
 use conclave_config::ExitCode;
-use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::ledger::{lowest, stored_block};
-use conclave_consensus::execution::own_snapshot::OwnSnapshot;
+use conclave_ledger::ledger::{lowest, stored_block};
+use conclave_ledger::own_snapshot::OwnSnapshot;
+use conclave_protocol::types::Sequence;
 use std::path::Path;
 use std::sync::Arc;
 

@@ -8,8 +8,8 @@ use crate::commands::{CommandError, own_replica};
 use crate::http::snapshot::NEWS_DELAY_MAX;
 use crate::storage::{Kind, RocksStorage};
 use conclave_config::ExitCode;
-use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::ledger::awaits_certified_state;
+use conclave_ledger::ledger::awaits_certified_state;
+use conclave_protocol::types::Sequence;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 

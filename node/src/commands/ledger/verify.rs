@@ -8,13 +8,11 @@ use crate::commands::{ACCEPT_INCOMPLETE, CommandError, tell};
 use crate::journal;
 use crate::storage::{Kind, Layered, OpenError, RocksStorage};
 use conclave_config::ExitCode;
-use conclave_consensus::common::table::{StorageError, Table};
-use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::ledger::{
-    Verified, awaits_certified_state, execute_again, verify,
-};
-use conclave_consensus::execution::own_snapshot::OwnSnapshot;
-use conclave_consensus::execution::storage::{Storage as _, TableReader};
+use conclave_ledger::ledger::{Verified, awaits_certified_state, execute_again, verify};
+use conclave_ledger::own_snapshot::OwnSnapshot;
+use conclave_ledger::storage::{Storage as _, TableReader};
+use conclave_protocol::table::{StorageError, Table};
+use conclave_protocol::types::Sequence;
 use serde_json::json;
 use std::io::Write;
 use std::path::Path;

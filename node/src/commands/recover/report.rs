@@ -2,9 +2,9 @@
 
 use super::survivor::Survivor;
 use crate::commands::ledger::{Doubt, StateCounts};
-use conclave_consensus::common::quorum::{Faults, Quorums};
-use conclave_consensus::common::roster::Roster;
-use conclave_consensus::common::types::{ReplicaId, Sequence};
+use conclave_protocol::quorum::{Faults, Quorums};
+use conclave_protocol::roster::Roster;
+use conclave_protocol::types::{ReplicaId, Sequence};
 use serde_json::{Value, json};
 use std::io::{self, Write};
 use std::path::Path;

@@ -5,12 +5,12 @@ use crate::commands::ledger::{Home, fault_of, height, unreadable};
 use crate::journal::{Inspected, JournalError, Records};
 use crate::storage::{OpenError, RocksStorage};
 use conclave_config::home::members_file::MembersFile;
-use conclave_consensus::agreement::journaled::Journaled;
-use conclave_consensus::common::message::LedgerTip;
-use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::ledger::header;
 use conclave_consensus::host::journals;
 use conclave_crypto::digest::Digest;
+use conclave_engines::journaled::Journaled;
+use conclave_ledger::ledger::header;
+use conclave_protocol::message::LedgerTip;
+use conclave_protocol::types::Sequence;
 use std::path::Path;
 
 /// One replica's home.

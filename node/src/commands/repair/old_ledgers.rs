@@ -6,9 +6,9 @@ use crate::commands::ledger::{Home, height, unreadable};
 use crate::storage::place::{self, is_vacant};
 use crate::storage::{Kind, OpenError, RocksStorage};
 use conclave_config::ExitCode;
-use conclave_consensus::common::table::StorageError;
-use conclave_consensus::common::types::Sequence;
-use conclave_consensus::execution::ledger::{floor, header, lowest};
+use conclave_ledger::ledger::{floor, header, lowest};
+use conclave_protocol::table::StorageError;
+use conclave_protocol::types::Sequence;
 use std::fs;
 use std::path::Path;
 

@@ -12,8 +12,8 @@ use crate::storage::place::is_vacant;
 use crate::storage::{Kind, OpenError, RocksStorage, holder};
 use conclave_config::ExitCode;
 use conclave_config::home::consent_file::ConsentFile;
-use conclave_consensus::common::version::ClusterVersion;
 use conclave_consensus::host::restoring;
+use conclave_protocol::version::ClusterVersion;
 use serde_json::json;
 use std::path::Path;
 

@@ -2,15 +2,15 @@
 
 use conclave_config::home::members_file::MembersFile;
 use conclave_config::home::owner_file;
-use conclave_consensus::common::epoch_chain::{ChainError, EpochChain, EpochLink};
-use conclave_consensus::common::membership::{Genesis, Member};
-use conclave_consensus::common::roster::{Learner, Roster};
-use conclave_consensus::common::table::StorageError;
-use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::common::wire;
-use conclave_consensus::execution::ledger::LedgerHandle;
-use conclave_consensus::execution::storage::Storage;
 use conclave_crypto::{Digest, PublicKey};
+use conclave_ledger::ledger::LedgerHandle;
+use conclave_ledger::storage::Storage;
+use conclave_protocol::epoch_chain::{ChainError, EpochChain, EpochLink};
+use conclave_protocol::membership::{Genesis, Member};
+use conclave_protocol::roster::{Learner, Roster};
+use conclave_protocol::table::StorageError;
+use conclave_protocol::types::ReplicaId;
+use conclave_protocol::wire;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;

@@ -9,8 +9,8 @@ use crate::runtime::home_queue::{HomeEvent, HomeHandle};
 use crate::runtime::peer_directory::PeerDirectory;
 use crate::transport::PeerMeshHandle;
 use conclave_config::home::replica_keys;
-use conclave_consensus::common::quorum::Faults;
-use conclave_consensus::common::version::ClusterVersion;
+use conclave_protocol::quorum::Faults;
+use conclave_protocol::version::ClusterVersion;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 

@@ -2,12 +2,12 @@
 
 use crate::runtime::home_report::Findings;
 use crate::storage::RocksStorage;
-use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::common::message::{Change, EpochEnd};
-use conclave_consensus::common::table::{StorageError, Table};
-use conclave_consensus::execution::executor::unfinished_recovery;
-use conclave_consensus::execution::ledger::LedgerHandle;
-use conclave_consensus::execution::storage::TableReader;
+use conclave_ledger::executor::unfinished_recovery;
+use conclave_ledger::ledger::LedgerHandle;
+use conclave_ledger::storage::TableReader;
+use conclave_protocol::membership::Genesis;
+use conclave_protocol::message::{Change, EpochEnd};
+use conclave_protocol::table::{StorageError, Table};
 use std::ops::ControlFlow;
 
 /// The ends of epochs, and the rows and their bytes, that one step reads at most.

@@ -2,7 +2,7 @@
 //! was lost.
 
 use bytes::Bytes;
-use conclave_consensus::agreement::candidacy::Candidacy;
+use conclave_protocol::candidacy::Candidacy;
 use parking_lot::Mutex;
 use quinn::Connection;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! Signs that a key is not where it belongs: two processes run with a peer's key, or peers refuse this replica's. They
 //! only explain trouble to operators, and decide nothing.
 
-use conclave_consensus::common::types::ReplicaId;
+use conclave_protocol::types::ReplicaId;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};

@@ -2,8 +2,8 @@
 //! that is too slow. It also keeps the figures that the engine reads at each tick, which must not wait for QUIC's lock.
 
 use bytes::Bytes;
-use conclave_consensus::clients::frames::client_wire::Transfer;
-use conclave_consensus::common::size::LARGE_BYTES;
+use conclave_protocol::frames::client_wire::Transfer;
+use conclave_protocol::size::LARGE_BYTES;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -25,7 +25,7 @@ const PACKET_BYTES: usize = 1_500;
 #[derive(Clone, Default)]
 pub(super) struct Transfers {
     times: Arc<Mutex<Times>>,
-    /// See [`Links::arriving_bytes`](conclave_consensus::agreement::links::Links::arriving_bytes).
+    /// See [`Links::arriving_bytes`](conclave_engines::links::Links::arriving_bytes).
     pub(super) arriving: Arc<AtomicU64>,
 }
 

@@ -1,9 +1,9 @@
 //! The endpoint for clients: replies, quotas, slow and silent clients.
 
-use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::framing::Role;
 use conclave_crypto::transport_limits::NARROW_WINDOW;
 use conclave_crypto::versions::Capability;
+use conclave_protocol::types::ReplicaId;
 
 use super::*;
 

@@ -1,11 +1,11 @@
 //! An engine of which the mesh sees only the messages.
 
-use conclave_consensus::agreement::engine::{DecodeContext, Effect, Engine, Input, Record, Reject};
-use conclave_consensus::common::decision::Committed;
-use conclave_consensus::common::engine_status::EngineStatus;
-use conclave_consensus::common::membership::Membership;
-use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::versions::Capability;
+use conclave_engines::engine::{DecodeContext, Effect, Engine, Input, Record, Reject};
+use conclave_protocol::decision::Committed;
+use conclave_protocol::engine_status::EngineStatus;
+use conclave_protocol::membership::Membership;
+use conclave_protocol::types::ReplicaId;
 use std::fmt;
 use std::sync::Arc;
 

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_config::dial::{Resolver, system_resolver};
-use conclave_consensus::agreement::engine::To;
-use conclave_consensus::common::in_flight::Payload;
-use conclave_consensus::common::types::{ReplicaId, Sequence, Timestamp};
 use conclave_crypto::framing::Role;
 use conclave_crypto::versions::Capability;
+use conclave_engines::engine::To;
+use conclave_protocol::in_flight::Payload;
+use conclave_protocol::types::{ReplicaId, Sequence, Timestamp};
 
 use super::needing::Needing;
 use super::*;

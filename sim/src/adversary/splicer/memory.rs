@@ -3,13 +3,13 @@
 use crate::adversary::TraitorContext;
 use crate::random::Random;
 use crate::structure::Structure;
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::agreement::statements::certificate::{CommitCertificate, Statement};
-use conclave_consensus::agreement::tendermint::message::Polka;
-use conclave_consensus::common::message::Batch;
-use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::common::{kind, wire};
 use conclave_crypto::signature::Signature;
+use conclave_engines::pbft::message::Message;
+use conclave_engines::tendermint::message::Polka;
+use conclave_protocol::message::Batch;
+use conclave_protocol::statements::certificate::{CommitCertificate, Statement};
+use conclave_protocol::types::ReplicaId;
+use conclave_protocol::{kind, wire};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 

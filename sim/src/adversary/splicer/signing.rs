@@ -4,12 +4,12 @@
 use crate::adversary::TraitorContext;
 use crate::random::Random;
 use crate::structure::{Structure, decode};
-use conclave_consensus::agreement::statements::certificate::Vote;
-use conclave_consensus::agreement::statements::view_change::{NewView, Sealed, ViewChange};
-use conclave_consensus::common::message::{Attestation, BlockReplies, CheckpointVote, Rejoin};
-use conclave_consensus::common::version::Consent;
-use conclave_consensus::common::{kind, wire};
 use conclave_crypto::signature::Signed;
+use conclave_protocol::message::{Attestation, BlockReplies, CheckpointVote, Rejoin};
+use conclave_protocol::statements::certificate::Vote;
+use conclave_protocol::statements::view_change::{NewView, Sealed, ViewChange};
+use conclave_protocol::version::Consent;
+use conclave_protocol::{kind, wire};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

@@ -3,8 +3,8 @@
 use super::memory::Memory;
 use crate::random::Random;
 use crate::structure::{Form, Structure, decode, type_of};
-use conclave_consensus::common::message::Batch;
 use conclave_crypto::Digest;
+use conclave_protocol::message::Batch;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
 use std::ops::Range;

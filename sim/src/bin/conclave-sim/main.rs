@@ -3,7 +3,7 @@
 use clap::{Parser, Subcommand};
 use conclave_config::print_line;
 use conclave_config::program::output;
-use conclave_consensus::common::protocols::{Algorithm, Protocol};
+use conclave_protocol::protocols::{Algorithm, Protocol};
 use conclave_sim::adversary::{self, catalogue};
 use conclave_sim::application::Workload;
 use conclave_sim::check::Violation;

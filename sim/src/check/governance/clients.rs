@@ -1,10 +1,10 @@
 //! The model of organizations and their clients.
 
 use super::require;
-use conclave_consensus::common::join::Join;
-use conclave_consensus::common::membership::{ClientEntry, Genesis, Role};
-use conclave_consensus::common::types::ClientId;
-use conclave_consensus::execution::registry::Registry;
+use conclave_ledger::registry::Registry;
+use conclave_protocol::join::Join;
+use conclave_protocol::membership::{ClientEntry, Genesis, Role};
+use conclave_protocol::types::ClientId;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The registered clients, and the prefixes, the quota and the owner of each organization.

@@ -1,7 +1,7 @@
 //! The model of the replicas' owners.
 
 use super::{DAY_MS, require};
-use conclave_consensus::common::types::{ClientId, ReplicaId};
+use conclave_protocol::types::{ClientId, ReplicaId};
 use std::collections::BTreeMap;
 
 #[derive(Default)]

@@ -2,13 +2,13 @@
 
 use super::{DAY_MS, require};
 use crate::check::Roles;
-use conclave_consensus::common::join::Join;
-use conclave_consensus::common::limits::LIMIT_KEYS;
-use conclave_consensus::common::membership::{Genesis, Limits, Member};
-use conclave_consensus::common::message::Configure;
-use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::execution::governance::Seating;
 use conclave_crypto::PublicKey;
+use conclave_protocol::governance::Seating;
+use conclave_protocol::join::Join;
+use conclave_protocol::limits::LIMIT_KEYS;
+use conclave_protocol::membership::{Genesis, Limits, Member};
+use conclave_protocol::message::Configure;
+use conclave_protocol::types::ReplicaId;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The fewest voters that tolerate a liar.

@@ -5,14 +5,14 @@
 use super::Governance;
 use super::clients::entry_of;
 use conclave_application::Input;
-use conclave_consensus::common::applications::{Advice, Answer, Failure, Inquiry, Kind, Request};
-use conclave_consensus::common::membership::{ClientEntry, Role};
-use conclave_consensus::common::message::SignedRequest;
-use conclave_consensus::common::outcome::{Found, Outcome, Refusal};
-use conclave_consensus::common::tagged;
-use conclave_consensus::common::types::ClientId;
-use conclave_consensus::common::version::ClusterVersion;
-use conclave_consensus::execution::governance::{Denial, Operation, Reply, extended};
+use conclave_protocol::applications::{Advice, Answer, Failure, Inquiry, Kind, Request};
+use conclave_protocol::governance::{Denial, Operation, Reply, extended};
+use conclave_protocol::membership::{ClientEntry, Role};
+use conclave_protocol::message::SignedRequest;
+use conclave_protocol::outcome::{Found, Outcome, Refusal};
+use conclave_protocol::tagged;
+use conclave_protocol::types::ClientId;
+use conclave_protocol::version::ClusterVersion;
 
 /// The holder of a registered key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,13 +1,13 @@
 //! The model of published keys, of who may change a seal, and of who may become its recipient.
 
 use super::{Governance, is_signed_by};
-use conclave_consensus::common::types::ClientId;
-use conclave_consensus::common::version::ClusterVersion;
-use conclave_consensus::execution::governance::extended::{Denial, Operation, Reply};
-use conclave_consensus::execution::governance::seals::{Generation, Recipient};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::reached;
 use conclave_crypto::signature::Signed;
+use conclave_protocol::governance::extended::{Denial, Operation, Reply};
+use conclave_protocol::governance::seals::{Generation, Recipient};
+use conclave_protocol::types::ClientId;
+use conclave_protocol::version::ClusterVersion;
 use std::collections::BTreeMap;
 
 #[derive(Default)]

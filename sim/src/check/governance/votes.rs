@@ -2,9 +2,9 @@
 
 use super::{DAY_MS, Governance, require};
 use crate::check::Roles;
-use conclave_consensus::common::types::{ClientId, Epoch};
-use conclave_consensus::execution::governance::{self, Closed, Closing, Motion};
 use conclave_crypto::digest::Digest;
+use conclave_protocol::governance::{self, Closed, Closing, Motion};
+use conclave_protocol::types::{ClientId, Epoch};
 use std::collections::BTreeSet;
 
 /// A proposal that may still pass.

@@ -3,10 +3,10 @@
 
 use super::super::{Check, Fact, Roles};
 use super::{LAST, Logs};
-use conclave_consensus::agreement::engine::JournalKey;
-use conclave_consensus::common::engine_status::ReplicaRole;
-use conclave_consensus::common::types::Sequence;
-use conclave_consensus::common::wire;
+use conclave_engines::engine::JournalKey;
+use conclave_protocol::engine_status::ReplicaRole;
+use conclave_protocol::types::Sequence;
+use conclave_protocol::wire;
 use std::collections::BTreeMap;
 
 /// The logs, and the replicas that lead.

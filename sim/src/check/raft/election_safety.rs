@@ -2,7 +2,7 @@
 //! leads no term that it led before.
 
 use super::super::{Check, Fact, Roles};
-use conclave_consensus::common::types::Term;
+use conclave_protocol::types::Term;
 use std::collections::BTreeMap;
 
 /// The process that led each term.

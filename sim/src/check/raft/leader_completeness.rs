@@ -3,8 +3,8 @@
 
 use super::super::{Check, Fact, Roles};
 use super::{Log, Logs};
-use conclave_consensus::common::commit_proof::verify_proof;
-use conclave_consensus::common::types::{Sequence, Term};
+use conclave_protocol::commit_proof::verify_proof;
+use conclave_protocol::types::{Sequence, Term};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
@@ -69,10 +69,10 @@ mod tests {
     use super::super::super::testing::{roles, status};
     use super::super::testing::entries;
     use super::*;
-    use conclave_consensus::common::decision::Committed;
-    use conclave_consensus::common::message::Batch;
-    use conclave_consensus::common::types::Epoch;
-    use conclave_consensus::common::wire;
+    use conclave_protocol::decision::Committed;
+    use conclave_protocol::message::Batch;
+    use conclave_protocol::types::Epoch;
+    use conclave_protocol::wire;
     use std::sync::Arc;
 
     #[test]

@@ -3,8 +3,8 @@
 
 use super::super::{Check, Fact, Roles};
 use super::Acknowledged;
-use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::common::types::Term;
+use conclave_protocol::frames::read_wire::Consistency;
+use conclave_protocol::types::Term;
 use std::collections::BTreeMap;
 
 /// The present leases, the time at which each term was first led, and the blocks that clients know of.

@@ -3,7 +3,7 @@
 
 use super::super::{Check, Fact, Roles};
 use super::Acknowledged;
-use conclave_consensus::clients::frames::read_wire::Consistency;
+use conclave_protocol::frames::read_wire::Consistency;
 
 /// The blocks that clients know of.
 #[derive(Default)]
@@ -25,7 +25,7 @@ impl Check for LinearizableReads {
 mod tests {
     use super::super::super::testing::{answered, block, completion, roles};
     use super::*;
-    use conclave_consensus::common::types::Sequence;
+    use conclave_protocol::types::Sequence;
 
     #[test]
     fn a_read_that_misses_an_acknowledged_block_is_refused() {

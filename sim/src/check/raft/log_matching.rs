@@ -6,10 +6,10 @@
 
 use super::super::{Check, Fact, Roles};
 use super::{Log, Logs, TERM_AND_VOTE};
-use conclave_consensus::agreement::engine::JournalKey;
-use conclave_consensus::common::types::{Sequence, Term};
-use conclave_consensus::common::wire;
 use conclave_crypto::digest::Digest;
+use conclave_engines::engine::JournalKey;
+use conclave_protocol::types::{Sequence, Term};
+use conclave_protocol::wire;
 use std::collections::BTreeMap;
 
 /// The digest of an entry's batch, and the term of the entry before it, where a log reached so far back.

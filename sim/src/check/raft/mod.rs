@@ -13,12 +13,12 @@ pub(super) mod pre_vote;
 pub(super) mod state_machine_safety;
 
 use super::Fact;
-use conclave_consensus::agreement::engine::JournalKey;
-use conclave_consensus::agreement::raft::Position;
-use conclave_consensus::clients::client::client_session::Completion;
-use conclave_consensus::common::types::{Sequence, Term};
-use conclave_consensus::common::wire;
+use conclave_client_core::client_session::Completion;
 use conclave_crypto::digest::{Digest, digest};
+use conclave_engines::engine::JournalKey;
+use conclave_engines::raft::message::Position;
+use conclave_protocol::types::{Sequence, Term};
+use conclave_protocol::wire;
 use std::collections::BTreeMap;
 
 /// The journal's key for the current term, and the vote in it.
@@ -159,8 +159,8 @@ impl Acknowledged {
 #[cfg(test)]
 mod testing {
     use super::*;
-    use conclave_consensus::agreement::engine::Record;
-    use conclave_consensus::agreement::replica::{JournalWrite, WriteNumber};
+    use conclave_engines::engine::Record;
+    use conclave_engines::replica::{JournalWrite, WriteNumber};
 
     /// Returns a write of entries with these terms from this index on, and of the index at which the log ends.
     pub(super) fn entries(first: u64, terms: &[u64]) -> JournalWrite {

@@ -29,8 +29,8 @@ impl Check for NoFalseAlarms {
 mod tests {
     use super::super::super::testing::roles;
     use super::*;
-    use conclave_consensus::agreement::engine::Reject;
-    use conclave_consensus::common::types::Epoch;
+    use conclave_engines::engine::Reject;
+    use conclave_protocol::types::Epoch;
 
     #[test]
     fn only_a_lost_disk_is_a_reason_to_complain() {

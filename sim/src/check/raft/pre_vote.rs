@@ -4,10 +4,10 @@
 
 use super::super::{Check, Fact, Roles};
 use crate::engine::AnyMessage;
-use conclave_consensus::agreement::raft::family::message::Succession;
-use conclave_consensus::agreement::raft::message::Message;
-use conclave_consensus::common::protocols::Relative;
-use conclave_consensus::common::types::Term;
+use conclave_engines::raft::family::message::Succession;
+use conclave_engines::raft::message::Message;
+use conclave_protocol::protocols::Relative;
+use conclave_protocol::types::Term;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The replicas that have agreed to something.

@@ -3,8 +3,8 @@
 //! halts.
 
 use super::super::{Check, Fact, Roles};
-use conclave_consensus::common::types::Sequence;
 use conclave_crypto::digest::Digest;
+use conclave_protocol::types::Sequence;
 use std::collections::BTreeMap;
 
 /// The term and the batch of the entry that was applied at each index.
@@ -38,9 +38,9 @@ impl Check for StateMachineSafety {
 mod tests {
     use super::super::super::testing::roles;
     use super::*;
-    use conclave_consensus::common::decision::Committed;
-    use conclave_consensus::common::message::Batch;
-    use conclave_consensus::common::types::Epoch;
+    use conclave_protocol::decision::Committed;
+    use conclave_protocol::message::Batch;
+    use conclave_protocol::types::Epoch;
     use std::sync::Arc;
 
     #[test]

@@ -2,13 +2,13 @@
 
 use super::model::{Draft, Lease, Model};
 use super::rights::Rights;
-use conclave_consensus::common::kv::Relation;
-use conclave_consensus::common::kv::call::{
+use conclave_protocol::kv::Relation;
+use conclave_protocol::kv::call::{
     Bounds, Call, Compare, DeleteResult, Entry, LeaseCall, LeaseId, LeaseResponse, Op, OpResult,
     PutLease, PutResult, Range, RangeResult, Renewal, Reply, Response, Revision, SortBy, Target,
     TxnResult,
 };
-use conclave_consensus::common::types::RequestPosition;
+use conclave_protocol::types::RequestPosition;
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 

@@ -1,10 +1,10 @@
 //! Applies the writes of owners and applications to the model. Their own checks judge whether these are allowed.
 
 use super::{Broken, RESULTS, Reference};
-use conclave_consensus::common::key_changes::KeyChange;
-use conclave_consensus::common::kv::call::{KeyRange, Revision};
-use conclave_consensus::execution::governance::{Motion, Operation, Reply, extended};
 use conclave_crypto::digest::Digest;
+use conclave_protocol::governance::{Motion, Operation, Reply, extended};
+use conclave_protocol::key_changes::KeyChange;
+use conclave_protocol::kv::call::{KeyRange, Revision};
 
 /// The bytes by which a module imports the function that emits an event.
 const EMIT: &[u8] = b"conclave\x04emit";

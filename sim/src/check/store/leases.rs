@@ -2,15 +2,13 @@
 
 use super::{Broken, LEASES_LAST, RESULTS, Reference, Roles, TOKENS};
 use crate::engine::AnyMessage;
-use conclave_consensus::agreement::pbft::message::Message;
-use conclave_consensus::common::kv::call::{
-    KeyRange, LeaseId, LeaseResponse, Reply, Response, Revision,
-};
-use conclave_consensus::common::kv::lease_vote::Vote;
-use conclave_consensus::common::message::{BlockHeader, SignedRequest};
-use conclave_consensus::common::tagged;
-use conclave_consensus::common::types::{Epoch, ReplicaId, RequestPosition};
 use conclave_crypto::reached;
+use conclave_engines::pbft::message::Message;
+use conclave_protocol::kv::call::{KeyRange, LeaseId, LeaseResponse, Reply, Response, Revision};
+use conclave_protocol::kv::lease_vote::Vote;
+use conclave_protocol::message::{BlockHeader, SignedRequest};
+use conclave_protocol::tagged;
+use conclave_protocol::types::{Epoch, ReplicaId, RequestPosition};
 
 impl Reference {
     /// Whether there is a lease that has to end within the run.

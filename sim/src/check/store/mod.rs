@@ -21,19 +21,17 @@ use self::rights::Rights;
 use super::entries::ClientEntries;
 use super::{Fact, Roles};
 use crate::structure::decode;
-use conclave_consensus::common::key_changes::changes;
-use conclave_consensus::common::kv::call::{
-    Call, CallError, KeyRange, LeaseResponse, Reply, Response,
-};
-use conclave_consensus::common::kv::{
+use conclave_crypto::digest::Digest;
+use conclave_protocol::governance::Motion;
+use conclave_protocol::key_changes::changes;
+use conclave_protocol::kv::call::{Call, CallError, KeyRange, LeaseResponse, Reply, Response};
+use conclave_protocol::kv::{
     Answer, Compare, Operation, OperationResult, Relation, Target, Transaction,
 };
-use conclave_consensus::common::message::{Batch, BlockHeader, BlockResult, Change, SignedRequest};
-use conclave_consensus::common::outcome::{Outcome, Refusal};
-use conclave_consensus::common::types::{Epoch, RequestPosition, Sequence};
-use conclave_consensus::common::{tagged, wire};
-use conclave_consensus::execution::governance::Motion;
-use conclave_crypto::digest::Digest;
+use conclave_protocol::message::{Batch, BlockHeader, BlockResult, Change, SignedRequest};
+use conclave_protocol::outcome::{Outcome, Refusal};
+use conclave_protocol::types::{Epoch, RequestPosition, Sequence};
+use conclave_protocol::{tagged, wire};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Every call and every vote has the result that the model gives it.

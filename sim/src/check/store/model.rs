@@ -1,7 +1,7 @@
 //! A model of the store by revision. It has the product's types, and none of its code.
 
-use conclave_consensus::common::kv::call::{Entry, Event, EventKind, KeyRange, LeaseId, Revision};
-use conclave_consensus::common::types::{RequestPosition, Sequence};
+use conclave_protocol::kv::call::{Entry, Event, EventKind, KeyRange, LeaseId, Revision};
+use conclave_protocol::types::{RequestPosition, Sequence};
 use std::collections::{BTreeMap, BTreeSet};
 
 type Keys = BTreeMap<Vec<u8>, Entry>;

@@ -3,12 +3,12 @@
 use super::calls::is_selected;
 use super::{Broken, COMPACTED, PAGES, Reference, Roles};
 use crate::structure::decode;
-use conclave_consensus::clients::client::page_reader::Paged;
-use conclave_consensus::clients::frames::page_wire::{
+use conclave_client_core::page_reader::Paged;
+use conclave_protocol::frames::page_wire::{
     Page, PageBatch, PageQuery, PageReply, PageResult, Tip,
 };
-use conclave_consensus::clients::frames::read_batch::ReadResult;
-use conclave_consensus::common::kv::call::{CallError, Entry, KeyRange, Revision};
+use conclave_protocol::frames::read_batch::ReadResult;
+use conclave_protocol::kv::call::{CallError, Entry, KeyRange, Revision};
 
 /// The revision and the compaction that were decided at some time.
 #[derive(Clone, Copy, Debug, Default)]

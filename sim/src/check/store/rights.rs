@@ -1,10 +1,10 @@
 //! The writes that the [`Model`] permits a client. Every branch of a request counts, whichever would run.
 
 use super::model::Model;
-use conclave_consensus::common::kv::call::{KeyRange, Op};
-use conclave_consensus::common::kv::{Operation, Transaction};
-use conclave_consensus::common::membership::{ClientEntry, Limits, Role};
 use conclave_crypto::envelope::Envelope;
+use conclave_protocol::kv::call::{KeyRange, Op};
+use conclave_protocol::kv::{Operation, Transaction};
+use conclave_protocol::membership::{ClientEntry, Limits, Role};
 
 /// A client, and the limits in force.
 pub(super) struct Rights {

@@ -5,8 +5,8 @@
 use super::model::Model;
 use super::{Broken, LEASE_TIMERS};
 use crate::check::Fact;
-use conclave_consensus::common::kv::call::LeaseId;
-use conclave_consensus::common::types::{RequestPosition, Sequence};
+use conclave_protocol::kv::call::LeaseId;
+use conclave_protocol::types::{RequestPosition, Sequence};
 use std::collections::BTreeMap;
 
 /// The first tick after a renewal may count so much time from before it.

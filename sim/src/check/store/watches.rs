@@ -1,8 +1,8 @@
 //! A watcher gets exactly the model's events from its start on: in order, in whole revisions, and without a gap.
 
 use super::{Broken, EVENTS, Reference, Roles};
-use conclave_consensus::clients::client::watch::{Update, WatchOptions};
-use conclave_consensus::common::kv::call::{Event, Revision};
+use conclave_client_core::watch::{Update, WatchOptions};
+use conclave_protocol::kv::call::{Event, Revision};
 
 /// The position of one watch.
 #[derive(Clone, Debug)]

@@ -6,11 +6,11 @@
 use super::is_reliable;
 use crate::check::{Check, Fact, Roles};
 use crate::node::disk::JournalDisk;
-use conclave_consensus::agreement::statements::certificate::Statement;
-use conclave_consensus::agreement::tendermint::message::{PRECOMMIT, PREVOTE};
-use conclave_consensus::agreement::tendermint::record::{self, Lock};
-use conclave_consensus::common::types::{Sequence, View};
-use conclave_consensus::common::wire;
+use conclave_engines::tendermint::message::{PRECOMMIT, PREVOTE};
+use conclave_engines::tendermint::record::{self, Lock};
+use conclave_protocol::statements::certificate::Statement;
+use conclave_protocol::types::{Sequence, View};
+use conclave_protocol::wire;
 
 /// Judges each vote by itself.
 #[derive(Default)]

@@ -9,12 +9,10 @@ use super::is_reliable;
 use crate::check::certificates::signers;
 use crate::check::{Check, Fact, Roles};
 use crate::engine::AnyMessage;
-use conclave_consensus::agreement::statements::certificate::Statement;
-use conclave_consensus::agreement::tendermint::message::{
-    Message, PREVOTE, Polka, Precommit, Proposal,
-};
-use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, View};
 use conclave_crypto::signature::Signature;
+use conclave_engines::tendermint::message::{Message, PREVOTE, Polka, Precommit, Proposal};
+use conclave_protocol::statements::certificate::Statement;
+use conclave_protocol::types::{Epoch, ReplicaId, Sequence, View};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The polkas that were seen, and the precommits for batches.

@@ -7,9 +7,9 @@
 
 use super::is_reliable;
 use crate::check::{Check, Fact, Roles};
-use conclave_consensus::agreement::statements::certificate::Statement;
-use conclave_consensus::agreement::tendermint::message::PRECOMMIT;
-use conclave_consensus::common::types::{Epoch, Sequence, View};
+use conclave_engines::tendermint::message::PRECOMMIT;
+use conclave_protocol::statements::certificate::Statement;
+use conclave_protocol::types::{Epoch, Sequence, View};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The highest round of each height, and the highest height of each epoch.

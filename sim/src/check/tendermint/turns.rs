@@ -3,9 +3,9 @@
 //! Liars seldom keep that up for as long as the check of liveness allows.
 
 use crate::check::{Check, Fact, Roles};
-use conclave_consensus::common::message::Change;
-use conclave_consensus::common::types::{Epoch, ReplicaId};
 use conclave_crypto::Digest;
+use conclave_protocol::message::Change;
+use conclave_protocol::types::{Epoch, ReplicaId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The name of the property.

@@ -4,13 +4,13 @@
 //! watches cover those too. One client has the prefix `k`, and tries the same as the others.
 
 use crate::random::Random;
-use conclave_consensus::clients::client::watch::WatchOptions;
-use conclave_consensus::clients::frames::page_wire::PageQuery;
-use conclave_consensus::common::kv::call::{
+use conclave_client_core::watch::WatchOptions;
+use conclave_protocol::frames::page_wire::PageQuery;
+use conclave_protocol::kv::call::{
     Bounds, Compare, Delete, KeyRange, LeaseId, Op, Put, PutLease, Range, Revision, SortBy, Target,
     Txn,
 };
-use conclave_consensus::common::kv::{self, Operation, Relation, Transaction};
+use conclave_protocol::kv::{self, Operation, Relation, Transaction};
 
 const KEYS: [&str; 6] = ["k/a", "k/b", "k/c", "k/d", "k/e", "w/a"];
 

@@ -25,19 +25,19 @@ use crate::check::store::{Broken, Reference};
 use crate::fabric::Fabric;
 use crate::keys;
 use crate::plan::coordination::CoordinationPlan;
-use conclave_consensus::clients::client::client_core;
-use conclave_consensus::clients::client::client_session::Completion;
-use conclave_consensus::clients::client::watch::{Action, StreamId};
-use conclave_consensus::clients::frames::page_wire::Tip;
-use conclave_consensus::clients::lock::Claim;
-use conclave_consensus::clients::receipt::Receipt;
-use conclave_consensus::common::epoch_chain::EpochLink;
-use conclave_consensus::common::kv::call::{
+use conclave_client_core::client_core;
+use conclave_client_core::client_session::Completion;
+use conclave_client_core::watch::{Action, StreamId};
+use conclave_protocol::epoch_chain::EpochLink;
+use conclave_protocol::frames::page_wire::Tip;
+use conclave_protocol::kv::call::{
     Call, LeaseCall, LeaseId, LeaseResponse, Reply, Response, Revision,
 };
-use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::common::message::SignedRequest;
-use conclave_consensus::common::outcome::Outcome;
+use conclave_protocol::lock::Claim;
+use conclave_protocol::membership::Genesis;
+use conclave_protocol::message::SignedRequest;
+use conclave_protocol::outcome::Outcome;
+use conclave_protocol::receipt::Receipt;
 use std::collections::BTreeSet;
 
 /// The time to live of all leases, seconds. Replicas vote a second after it.

@@ -3,11 +3,11 @@
 use crate::client::Core;
 use crate::client::wiretap::Wiretap;
 use crate::fabric::Fabric;
-use conclave_consensus::clients::client::client_core::Outgoing;
-use conclave_consensus::clients::frames::lease_timers::TimerQuery;
-use conclave_consensus::clients::frames::read_wire::{self, Consistency, Question};
-use conclave_consensus::common::kv::Transaction;
-use conclave_consensus::common::types::Sequence;
+use conclave_client_core::client_core::Outgoing;
+use conclave_protocol::frames::lease_timers::TimerQuery;
+use conclave_protocol::frames::read_wire::{self, Consistency, Question};
+use conclave_protocol::kv::Transaction;
+use conclave_protocol::types::Sequence;
 use std::sync::Arc;
 
 /// The least time between two probes, microseconds.

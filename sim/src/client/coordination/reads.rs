@@ -6,16 +6,16 @@ use crate::client::wiretap::Wiretap;
 use crate::client::witnesses::{Witnesses, Word};
 use crate::client::{Core, Reader};
 use crate::fabric::Fabric;
-use conclave_consensus::clients::client::client_core::{CallTime, Failure};
-use conclave_consensus::clients::client::page_reader::{self, Freshness, Paged};
-use conclave_consensus::clients::client::quorum_reader::Agreed;
-use conclave_consensus::clients::client::watch::{StreamId, WatchOptions};
-use conclave_consensus::clients::frames::page_wire::{PageBatch, PageQuery, PageReply, Tip};
-use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::common::epoch_chain::MemberKeys;
-use conclave_consensus::common::kv::call::{CallError, KeyRange};
-use conclave_consensus::common::wire;
+use conclave_client_core::client_core::{CallTime, Failure};
+use conclave_client_core::page_reader::{self, Freshness, Paged};
+use conclave_client_core::quorum_reader::Agreed;
+use conclave_client_core::watch::{StreamId, WatchOptions};
 use conclave_crypto::reached;
+use conclave_protocol::epoch_chain::MemberKeys;
+use conclave_protocol::frames::page_wire::{PageBatch, PageQuery, PageReply, Tip};
+use conclave_protocol::frames::read_wire::Consistency;
+use conclave_protocol::kv::call::{CallError, KeyRange};
+use conclave_protocol::wire;
 use std::collections::VecDeque;
 
 /// The pause before a replica that is behind is asked again, microseconds.

@@ -4,10 +4,10 @@ use crate::adversary::splicer::Splices;
 use crate::check::store::{Broken, TOKENS};
 use crate::fabric::Fabric;
 use crate::keys;
-use conclave_consensus::clients::lock::{Claim, Fence, TokenFile};
-use conclave_consensus::clients::receipt::Receipt;
-use conclave_consensus::common::kv::call::{Call, Op, Range, Revision, Txn};
-use conclave_consensus::common::membership::Genesis;
+use conclave_protocol::kv::call::{Call, Op, Range, Revision, Txn};
+use conclave_protocol::lock::{Claim, Fence, TokenFile};
+use conclave_protocol::membership::Genesis;
+use conclave_protocol::receipt::Receipt;
 
 /// The name of the lock, and the prefix of its keys.
 pub(super) const LOCK: (&[u8], &[u8]) = (b"k/lock", b"k/lock/");

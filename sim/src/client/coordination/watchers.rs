@@ -5,13 +5,13 @@ use super::reads::Purpose;
 use crate::check::store::{COMPACTED, EVENTS, Reference, Watcher};
 use crate::fabric::Fabric;
 use crate::random::Random;
-use conclave_consensus::clients::client::watch::{
+use conclave_client_core::watch::{
     Action, Barrier, StreamId, Update, WatchId, WatchOptions, Watches,
 };
-use conclave_consensus::clients::frames::page_wire::Tip;
-use conclave_consensus::common::kv::call::Revision;
-use conclave_consensus::common::types::ReplicaId;
 use conclave_crypto::reached;
+use conclave_protocol::frames::page_wire::Tip;
+use conclave_protocol::kv::call::Revision;
+use conclave_protocol::types::ReplicaId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

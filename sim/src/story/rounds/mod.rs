@@ -16,7 +16,7 @@ use crate::fabric::losses::Lost::{
     self, Certificate, Decided, Polka, Precommit, Prevote, Proposal,
 };
 use crate::plan::Fault;
-use conclave_consensus::agreement::tendermint::message::{PRECOMMIT, PREVOTE};
+use conclave_engines::tendermint::message::{PRECOMMIT, PREVOTE};
 
 /// A story that takes these steps.
 macro_rules! story {

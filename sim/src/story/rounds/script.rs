@@ -5,7 +5,7 @@ use crate::fabric::losses::{Losses, Lost};
 use crate::node::Node;
 use crate::plan::Fault;
 use crate::story::{Next, Story, ask};
-use conclave_consensus::agreement::tendermint::Tendermint;
+use conclave_engines::tendermint::Tendermint;
 
 /// The longest wait of one step, in timeouts and milliseconds: enough for three rounds, and for two STATUS messages.
 const WAIT_TIMEOUTS: u64 = 8;

@@ -4,10 +4,10 @@ use super::script::Course;
 use crate::fabric::End;
 use crate::node::Node;
 use crate::story::is_sound;
-use conclave_consensus::agreement::statements::certificate::Statement;
-use conclave_consensus::agreement::tendermint::{Tendermint, proposer};
-use conclave_consensus::common::engine_status::EngineStatus;
-use conclave_consensus::common::types::{ReplicaId, Sequence, View};
+use conclave_engines::tendermint::{Tendermint, proposer};
+use conclave_protocol::engine_status::EngineStatus;
+use conclave_protocol::statements::certificate::Statement;
+use conclave_protocol::types::{ReplicaId, Sequence, View};
 use std::collections::BTreeSet;
 
 /// A replica, by its turn at the story's height: A proposes in round 0, B in round 1, and so on.

@@ -21,9 +21,9 @@ use super::{Next, Story, ask};
 use crate::node::Node;
 use crate::plan::Fault;
 use crate::random::Random;
-use conclave_consensus::agreement::raft::family::Family;
-use conclave_consensus::common::roster::Roster;
-use conclave_consensus::common::types::Sequence;
+use conclave_engines::raft::family::Family;
+use conclave_protocol::roster::Roster;
+use conclave_protocol::types::Sequence;
 
 /// Longest time of one scene, microseconds.
 const LONGEST: u64 = 2_500_000;

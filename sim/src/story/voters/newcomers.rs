@@ -5,7 +5,7 @@ use crate::operators::{Whom, Wish};
 use crate::plan::Fault;
 use crate::story::figure_8::crash;
 use crate::story::{StoryEntry, Tell, ask};
-use conclave_consensus::common::engine_status::ReplicaRole;
+use conclave_protocol::engine_status::ReplicaRole;
 
 /// Only one follower gets a learner's promotion, and the leader dies. That follower needs the vote of the learner, which
 /// does not know that it has one.

@@ -4,7 +4,7 @@ use super::{Ending, MOMENT, Scene, part, story, withhold};
 use crate::operators::{Whom, Wish};
 use crate::plan::Fault;
 use crate::story::{StoryEntry, Tell};
-use conclave_consensus::common::engine_status::ReplicaRole;
+use conclave_protocol::engine_status::ReplicaRole;
 
 /// Nobody gets a leader's promotion of a learner, and the next leader overwrites it. That one hears the learner only when
 /// its log has a block that moves the learner, and so alters the promotion.

@@ -7,9 +7,9 @@ use crate::operators::Wish;
 use crate::plan::Fault;
 use crate::story::figure_8::{crash, cut};
 use crate::story::{Next, StoryEntry, Tell, ask};
-use conclave_consensus::agreement::raft::family::Family;
-use conclave_consensus::common::engine_status::ReplicaRole;
-use conclave_consensus::common::protocols::Relative;
+use conclave_engines::raft::family::Family;
+use conclave_protocol::engine_status::ReplicaRole;
+use conclave_protocol::protocols::Relative;
 use std::collections::BTreeSet;
 
 /// A follower misses more entries than the others keep in their logs, and the leader dies. That follower has polled all the

@@ -6,23 +6,21 @@ use crate::client::coordination::HEARTBEAT_MS;
 use crate::fabric::Frame;
 use crate::keys;
 use crate::random::Random;
-use conclave_consensus::clients::client::client_core::{
+use conclave_client_core::client_core::{
     CallTime, Callers, ClientCore, CoreConfig, Effect, Order, Proven,
 };
-use conclave_consensus::clients::client::client_session::ClientConfig;
-use conclave_consensus::clients::client::page_reader::Freshness;
-use conclave_consensus::clients::client::watch::{
-    Action, Barrier, StreamId, Update, WatchId, WatchOptions,
-};
-use conclave_consensus::clients::frames::page_wire::PageQuery;
-use conclave_consensus::clients::frames::read_wire::Consistency;
-use conclave_consensus::clients::receipt::Receipt;
-use conclave_consensus::common::epoch_chain::EpochChain;
-use conclave_consensus::common::kv::call::{KeyRange, Range, Revision};
-use conclave_consensus::common::kv::{Answer, OperationResult, Transaction};
-use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::common::types::ReplicaId;
-use conclave_consensus::common::version::ClusterVersion;
+use conclave_client_core::client_session::ClientConfig;
+use conclave_client_core::page_reader::Freshness;
+use conclave_client_core::watch::{Action, Barrier, StreamId, Update, WatchId, WatchOptions};
+use conclave_protocol::epoch_chain::EpochChain;
+use conclave_protocol::frames::page_wire::PageQuery;
+use conclave_protocol::frames::read_wire::Consistency;
+use conclave_protocol::kv::call::{KeyRange, Range, Revision};
+use conclave_protocol::kv::{Answer, OperationResult, Transaction};
+use conclave_protocol::membership::Genesis;
+use conclave_protocol::receipt::Receipt;
+use conclave_protocol::types::ReplicaId;
+use conclave_protocol::version::ClusterVersion;
 use std::sync::Arc;
 
 /// Client 0 stays on the first branch, and client 1 roams. Both demand the victim's word. Client 2 goes to the second branch.

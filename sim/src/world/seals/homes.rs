@@ -5,13 +5,13 @@ use crate::fabric::Fabric;
 use crate::keys;
 use crate::operators::sealer::{PREFIX, Party, Sealer, force};
 use crate::random::Random;
-use conclave_consensus::clients::sealing::{Draft, Keyring, Outgoing};
-use conclave_consensus::common::kv::Transaction;
-use conclave_consensus::execution::governance::extended::Operation;
-use conclave_consensus::execution::governance::seals::{Generation, Seal, Seals};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::envelope::{Opening, Secret};
 use conclave_crypto::signature::Signed;
+use conclave_protocol::governance::extended::Operation;
+use conclave_protocol::governance::seals::{Generation, Seal, Seals};
+use conclave_protocol::kv::Transaction;
+use conclave_protocol::sealing::{Draft, Keyring, Outgoing};
 
 const PRICE: &[u8] = b"410";
 

@@ -13,11 +13,11 @@ use crate::engine::Simulated;
 use crate::operators::sealer::{Attempt, PREFIX, Sealer, TAKEN};
 use crate::plan::Fault;
 use crate::random::Random;
-use conclave_consensus::common::kv::Transaction;
-use conclave_consensus::common::kv::call::{Call, LeaseId, Op, Put, PutLease, Txn};
-use conclave_consensus::common::version::ClusterVersion;
 use conclave_crypto::envelope::Opening;
 use conclave_crypto::reached;
+use conclave_protocol::kv::Transaction;
+use conclave_protocol::kv::call::{Call, LeaseId, Op, Put, PutLease, Txn};
+use conclave_protocol::version::ClusterVersion;
 use std::collections::BTreeSet;
 
 /// The property that a process which starts after a change has succeeded never relies on an earlier list.

@@ -5,7 +5,7 @@ use super::member::Role;
 use super::world::{CARRIER, HARBOR, INSURER, SEALED_MARKER, World};
 use super::{Order, Verdict, checks, consortium, judge, run};
 use crate::seed;
-use conclave_consensus::common::protocols::Algorithm;
+use conclave_protocol::protocols::Algorithm;
 use std::time::Duration;
 
 /// Other tests keep the processors and the disk busy.

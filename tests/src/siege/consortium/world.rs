@@ -7,7 +7,7 @@ use crate::hosts::Network;
 use crate::proxy::{Link, Proxies, behind};
 use crate::shell::Shell;
 use crate::siege::Order;
-use conclave_consensus::common::quorum::Faults;
+use conclave_protocol::quorum::Faults;
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use std::collections::{BTreeMap, BTreeSet};

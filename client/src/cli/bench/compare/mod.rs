@@ -13,8 +13,8 @@ mod summary;
 mod turn;
 
 use conclave_config::{ExitCode, shell_word};
-use conclave_consensus::common::protocols::Algorithm;
-use conclave_consensus::common::quorum::Faults;
+use conclave_protocol::protocols::Algorithm;
+use conclave_protocol::quorum::Faults;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::json;
 use std::collections::BTreeMap;

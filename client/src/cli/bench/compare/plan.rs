@@ -1,7 +1,7 @@
 //! The plan of a comparison: the protocols, the size of their clusters, and the numbers of clients.
 
-use conclave_consensus::common::protocols::Algorithm;
-use conclave_consensus::common::quorum::Faults;
+use conclave_protocol::protocols::Algorithm;
+use conclave_protocol::quorum::Faults;
 use std::str::FromStr;
 
 use crate::cli::bench::runner::curve::CURVE_CLIENTS;

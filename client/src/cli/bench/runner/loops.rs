@@ -1,6 +1,6 @@
 //! The load of a run, whichever system gets it.
 
-use conclave_consensus::common::kv::Transaction;
+use conclave_protocol::kv::Transaction;
 use std::time::{Duration, Instant};
 
 use crate::cli::bench::recorder::Window;

@@ -5,7 +5,7 @@ mod holding;
 use clap::Args;
 use conclave_client_lib::text::insert_bytes;
 use conclave_config::ExitCode;
-use conclave_consensus::common::kv::call::{Entry, Revision};
+use conclave_protocol::kv::call::{Entry, Revision};
 use serde_json::{Map, Value, json};
 use std::ffi::{OsStr, OsString};
 

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use conclave_client_lib::browse::{Browser, HistoryCursor, HistoryOptions};
 use conclave_config::text::decode;
-use conclave_consensus::clients::receipt::{AnyReceipt, Demand};
-use conclave_consensus::common::types::{RequestPosition, Sequence};
+use conclave_protocol::receipt::{AnyReceipt, Demand};
+use conclave_protocol::types::{RequestPosition, Sequence};
 use conclave_verdict::Verified;
 use serde::de::IgnoredAny;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! The parameters that the lists of keys and of changes share.
 
-use conclave_consensus::common::kv::call::KeyRange;
-use conclave_consensus::common::wire;
+use conclave_protocol::kv::call::KeyRange;
+use conclave_protocol::wire;
 use data_encoding::HEXLOWER;
 use serde::Serialize;
 use serde::de::DeserializeOwned;

@@ -2,8 +2,8 @@
 
 use conclave_client_lib::sealing::Protection;
 use conclave_config::ExitCode;
-use conclave_consensus::common::past::{Change, Cursor, Place, Selection};
-use conclave_consensus::common::types::Sequence;
+use conclave_protocol::past::{Change, Cursor, Place, Selection};
+use conclave_protocol::types::Sequence;
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 

@@ -3,9 +3,9 @@
 use conclave_client_lib::browse::Mark;
 use conclave_client_lib::sealing::Protection;
 use conclave_client_lib::{CallFailure, ClientError};
-use conclave_consensus::clients::frames::page_wire::PageQuery;
-use conclave_consensus::common::kv::call::{CallError, KeyRange, Range, Revision};
-use conclave_consensus::common::types::Sequence;
+use conclave_protocol::frames::page_wire::PageQuery;
+use conclave_protocol::kv::call::{CallError, KeyRange, Range, Revision};
+use conclave_protocol::types::Sequence;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

@@ -3,8 +3,8 @@
 use axum::http::StatusCode;
 use conclave_client_lib::ClientError;
 use conclave_client_lib::browse::BrowseError;
-use conclave_consensus::common::outcome::Refusal;
 use conclave_etcd::{OwnResponse, WriteOutcome};
+use conclave_protocol::outcome::Refusal;
 
 /// The kinds of errors. `openapi.json` explains each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

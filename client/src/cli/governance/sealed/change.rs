@@ -4,7 +4,7 @@ use clap::{ArgGroup, Args};
 use conclave_client_lib::Client;
 use conclave_client_lib::sealing::{Draft, Recipient, SealChange};
 use conclave_config::genesis::join_file;
-use conclave_consensus::execution::governance::Denial;
+use conclave_protocol::governance::Denial;
 use serde_json::{Value, json};
 
 use super::continuing::Earlier;

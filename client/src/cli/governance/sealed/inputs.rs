@@ -4,7 +4,7 @@ use clap::Args;
 use conclave_client_lib::{Client, ClientError};
 use conclave_config::bounded::{Limit, Limited};
 use conclave_config::text::Utf8Text;
-use conclave_consensus::clients::sealing::inputs::{OPENED, envelopes_in};
+use conclave_protocol::sealing::inputs::{OPENED, envelopes_in};
 use serde_json::value::RawValue;
 use std::io::{self, BufReader};
 use tokio::sync::mpsc;

@@ -3,8 +3,8 @@
 use conclave_client_lib::Client;
 use conclave_client_lib::sealing::Recipient;
 use conclave_config::home::recipient_file;
-use conclave_consensus::common::version::ClusterVersion;
 use conclave_crypto::Signed;
+use conclave_protocol::version::ClusterVersion;
 use serde_json::json;
 use std::collections::BTreeMap;
 

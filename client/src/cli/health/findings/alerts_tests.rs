@@ -4,13 +4,13 @@ use super::tests::{details, healthy, said};
 use super::{Cluster, Severity, examine};
 use crate::cli::health::status::tests::row;
 use conclave_client_lib::internal::ReplicaStatus;
-use conclave_consensus::agreement::evidence::{Accusation, Subject};
-use conclave_consensus::common::dispute::Dispute;
-use conclave_consensus::common::message::Checkpoint;
-use conclave_consensus::common::protocols::Algorithm;
-use conclave_consensus::common::quorum::Faults;
-use conclave_consensus::common::types::{Epoch, ReplicaId, Sequence, View};
 use conclave_crypto::Digest;
+use conclave_protocol::dispute::Dispute;
+use conclave_protocol::evidence::{Accusation, Subject};
+use conclave_protocol::message::Checkpoint;
+use conclave_protocol::protocols::Algorithm;
+use conclave_protocol::quorum::Faults;
+use conclave_protocol::types::{Epoch, ReplicaId, Sequence, View};
 
 const ALERTS: &str = include_str!("../../../../../ops/alerts.yml");
 

@@ -1,6 +1,6 @@
 //! Findings about the archives that replicas write.
 
-use conclave_consensus::common::types::Timestamp;
+use conclave_protocol::types::Timestamp;
 use std::time::Duration;
 
 use super::{Cluster, Finding, Severity, name, words};

@@ -1,8 +1,8 @@
 //! Compares what the ledger says of each replica with what its node and its peers report.
 
 use conclave_client_lib::internal::ReplicaStatus;
-use conclave_consensus::clients::frames::client_wire::HomeStatus;
-use conclave_consensus::execution::governance::{Overview, Seating};
+use conclave_protocol::frames::client_wire::HomeStatus;
+use conclave_protocol::governance::{Overview, Seating};
 use std::collections::BTreeMap;
 
 use super::{Finding, Severity, name, names, words};

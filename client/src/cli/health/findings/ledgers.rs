@@ -1,10 +1,10 @@
 //! Findings about the replicas' ledgers: whether they differ, or have differed.
 
 use conclave_client_lib::internal::ReplicaStatus;
-use conclave_consensus::common::applications::{Build, Version};
-use conclave_consensus::common::message::Checkpoint;
-use conclave_consensus::common::types::Sequence;
 use conclave_crypto::Digest;
+use conclave_protocol::applications::{Build, Version};
+use conclave_protocol::message::Checkpoint;
+use conclave_protocol::types::Sequence;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Cluster, Finding, Severity, names, words};
@@ -96,8 +96,8 @@ fn start(digest: &Digest) -> String {
 mod tests {
     use super::super::tests::{details, found, healthy};
     use super::*;
-    use conclave_consensus::common::dispute::Dispute;
-    use conclave_consensus::common::types::Epoch;
+    use conclave_protocol::dispute::Dispute;
+    use conclave_protocol::types::Epoch;
 
     /// Replicas that report these heights, each with a state root of one repeated byte.
     fn reporting(checkpoints: [&[(u64, u8)]; 4]) -> Vec<ReplicaStatus> {

@@ -1,9 +1,9 @@
 //! Findings about links that are too slow for the values that cross them, or too long.
 
 use conclave_client_lib::internal::ReplicaStatus;
-use conclave_consensus::agreement::candidacy::{is_distant, quorum_ms};
-use conclave_consensus::clients::frames::client_wire::Transfer;
-use conclave_consensus::common::engine_status::ReplicaRole;
+use conclave_protocol::candidacy::{is_distant, quorum_ms};
+use conclave_protocol::engine_status::ReplicaRole;
+use conclave_protocol::frames::client_wire::Transfer;
 
 use super::{Cluster, Finding, Severity, name, names};
 

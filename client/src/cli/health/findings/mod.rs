@@ -14,12 +14,12 @@ mod unfinished;
 mod writes;
 
 use conclave_client_lib::internal::ReplicaStatus;
-use conclave_consensus::clients::frames::client_wire::{NodeStatus, StatusDetails};
-use conclave_consensus::common::engine_status::Reason;
-use conclave_consensus::common::membership::Genesis;
-use conclave_consensus::common::protocols::Algorithm;
-use conclave_consensus::common::quorum::{Faults, Quorums};
-use conclave_consensus::common::types::{ReplicaId, Sequence};
+use conclave_protocol::engine_status::Reason;
+use conclave_protocol::frames::client_wire::{NodeStatus, StatusDetails};
+use conclave_protocol::membership::Genesis;
+use conclave_protocol::protocols::Algorithm;
+use conclave_protocol::quorum::{Faults, Quorums};
+use conclave_protocol::types::{ReplicaId, Sequence};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -555,8 +555,8 @@ fn versions(cluster: &Cluster<'_>) -> Option<Finding> {
 pub(crate) mod tests {
     use super::*;
     use crate::cli::health::status::tests::row;
-    use conclave_consensus::agreement::evidence::{Accusation, Subject};
-    use conclave_consensus::common::types::{Epoch, ReplicaId, View};
+    use conclave_protocol::evidence::{Accusation, Subject};
+    use conclave_protocol::types::{Epoch, ReplicaId, View};
 
     /// Four replicas that work together.
     pub(in crate::cli) fn healthy(height: u64) -> Vec<ReplicaStatus> {

@@ -1,8 +1,8 @@
 //! Finds out whether the cluster takes writes, and if not, what keeps it from that.
 
 use conclave_client_lib::internal::ReplicaStatus;
-use conclave_consensus::clients::frames::client_wire::NodeStatus;
-use conclave_consensus::common::engine_status::ReplicaRole;
+use conclave_protocol::engine_status::ReplicaRole;
+use conclave_protocol::frames::client_wire::NodeStatus;
 
 use super::{Cluster, Finding, Severity, client_addresses, names, names_and_reasons, words};
 use crate::cli::health::verdict::verdict;
@@ -148,9 +148,9 @@ mod tests {
     use super::super::tests::{details, said};
     use super::*;
     use crate::cli::health::status::tests::row;
-    use conclave_consensus::common::protocols::Algorithm;
-    use conclave_consensus::common::quorum::Faults;
-    use conclave_consensus::common::types::Sequence;
+    use conclave_protocol::protocols::Algorithm;
+    use conclave_protocol::quorum::Faults;
+    use conclave_protocol::types::Sequence;
 
     /// `n` replicas, of which the first `dead` do not run, and of which those pairs are not connected for which `cut` holds
     /// in either order.

@@ -2,8 +2,8 @@
 
 use conclave_client_lib::sealing::Protection;
 use conclave_config::ExitCode;
-use conclave_consensus::common::kv::call::KeyRange;
-use conclave_consensus::common::past::Selection;
+use conclave_protocol::kv::call::KeyRange;
+use conclave_protocol::past::Selection;
 use serde_json::{Map, Value, json};
 
 use super::{Get, START_JSON, without_value};

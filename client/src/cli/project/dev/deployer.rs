@@ -6,9 +6,9 @@ use conclave_client_lib::applications::reason;
 use conclave_client_lib::secret_fields::Declaration;
 use conclave_client_lib::text::printable;
 use conclave_config::shell_word;
-use conclave_consensus::common::applications::Answer;
-use conclave_consensus::execution::governance::{Deploy, Motion, Operation, Reply};
 use conclave_module::{Module, digest, with_fixed_versions};
+use conclave_protocol::applications::Answer;
+use conclave_protocol::governance::{Deploy, Motion, Operation, Reply};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 

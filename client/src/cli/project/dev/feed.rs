@@ -5,14 +5,12 @@ use conclave_client_lib::browse::{BlockRequest, Browser};
 use conclave_client_lib::events::EventRecord;
 use conclave_client_lib::internal::input_of;
 use conclave_client_lib::text::printable_start;
-use conclave_consensus::clients::sealing::inputs::envelopes_in;
-use conclave_consensus::common::applications::{
-    Answer, EventHead, Failure as Reason, Request, Write,
-};
-use conclave_consensus::common::message::RequestBody;
-use conclave_consensus::common::outcome::Outcome;
-use conclave_consensus::common::types::Sequence;
-use conclave_consensus::common::wire;
+use conclave_protocol::applications::{Answer, EventHead, Failure as Reason, Request, Write};
+use conclave_protocol::message::RequestBody;
+use conclave_protocol::outcome::Outcome;
+use conclave_protocol::sealing::inputs::envelopes_in;
+use conclave_protocol::types::Sequence;
+use conclave_protocol::wire;
 use std::time::Duration;
 
 use super::say;

@@ -3,7 +3,7 @@
 use crate::siege::consortium::member::{Member, Role};
 use crate::siege::consortium::world::{NEWCOMER, SEALED_MARKER, World};
 use crate::wait;
-use conclave_consensus::common::version::ClusterVersion;
+use conclave_protocol::version::ClusterVersion;
 
 /// The version to which a new cluster switches.
 pub(super) const VERSION: ClusterVersion = ClusterVersion::NEWEST;

@@ -1,0 +1,65 @@
+//! How far a replica has come. Its decoders use this to refuse messages that are out of date before they check their
+//! signatures.
+
+use crate::byzantine::PastEpoch;
+use conclave_crypto::digest::Digest;
+use conclave_crypto::keys::VerifyingKey;
+use conclave_protocol::configuration::Configuration;
+use conclave_protocol::statements::CheckedVotes;
+use conclave_protocol::statements::view_change::{Sealed, ViewChange};
+use conclave_protocol::types::{Epoch, ReplicaId, Sequence, View};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// How far a slot has come here. Decoders drop votes that can change nothing any more.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Phase {
+    /// No certificate yet.
+    Open,
+    /// Prepared: further PREPAREs change nothing.
+    Prepared,
+    /// Decided: further COMMITs change nothing.
+    Decided,
+}
+
+/// How far a replica has come.
+#[derive(Debug, Clone, Default)]
+pub struct Progress {
+    /// Keys of the members, decompressed, by id.
+    pub keys: Arc<BTreeMap<ReplicaId, VerifyingKey>>,
+    /// The version, limits and voters of the epoch in force.
+    pub configuration: Arc<Configuration>,
+    /// The epoch in force.
+    pub epoch: Epoch,
+    /// The view in force.
+    pub view: View,
+    /// Exclusive lower end of the window.
+    pub low: Sequence,
+    /// Inclusive upper end of the window.
+    pub high: Sequence,
+    /// Phases of low+1, low+2, …; sequences beyond are open.
+    pub phases: Arc<Vec<Phase>>,
+    /// The last batch handed to the ledger. Decided batches at or below it are known.
+    pub delivered: Sequence,
+    /// Earlier epochs, in order: their decided batches may still be missing here.
+    pub earlier: Arc<Vec<PastEpoch>>,
+    /// Replicas to which checks of clients' signatures are not left for now, each until this sequence.
+    pub absent: Arc<BTreeMap<ReplicaId, Sequence>>,
+    /// The VIEW-CHANGEs and NEW-VIEWs that are known.
+    pub changes: Changes,
+    /// The votes in VIEW-CHANGEs, and the consents, that need no second check.
+    pub checked_votes: Arc<CheckedVotes>,
+}
+
+/// The VIEW-CHANGEs and NEW-VIEWs that a replica knows. Each carries hundreds of signatures.
+#[derive(Debug, Clone, Default)]
+pub struct Changes {
+    /// Of each sender the VIEW-CHANGE for the highest view.
+    pub newest: Arc<BTreeMap<ReplicaId, Arc<Sealed<ViewChange>>>>,
+    /// The name of the NEW-VIEW in force.
+    pub new_view: Option<Digest>,
+    /// Of each peer the NEW-VIEW that it sent and whose V is incomplete here: its view and its name.
+    pub pending: BTreeMap<ReplicaId, (View, Digest)>,
+    /// The names of the VIEW-CHANGEs that these NEW-VIEWs lack.
+    pub missing: Vec<Digest>,
+}

@@ -1,0 +1,121 @@
+//! Executing calls.
+//!
+//! A call runs in a layer of its own, which is dropped if the call is refused. It reads the present state only: the
+//! changelog differs between replicas, so a result that depended on it would split the ledger.
+
+mod ops;
+#[cfg(test)]
+mod tests;
+
+use super::budget::charged;
+use super::{Budget, Revisions, Writer, stamp};
+use crate::leases;
+use crate::overlay::TransactionView;
+use crate::state_machine::{Context, StateView};
+use conclave_protocol::kv::call::{Call, CallError, Implied, Reply, Response, Revision};
+use conclave_protocol::outcome::Refusal;
+use conclave_protocol::table::StorageError;
+use conclave_protocol::types::RequestPosition;
+
+/// The facts that a call may use, and its budget.
+#[derive(Debug)]
+pub struct CallContext<'a> {
+    /// The block, the client and the limits.
+    pub request: &'a Context<'a>,
+    /// The request's place in the ledger.
+    pub position: RequestPosition,
+    /// The work that the call may still do.
+    pub budget: Budget,
+}
+
+/// Why a call ends without effect.
+#[derive(Debug)]
+pub enum Stop {
+    /// Every replica refuses it alike.
+    Refused(CallError),
+    /// This replica's storage failed.
+    Storage(StorageError),
+}
+
+impl From<CallError> for Stop {
+    fn from(error: CallError) -> Self {
+        Self::Refused(error)
+    }
+}
+
+impl From<Refusal> for Stop {
+    fn from(refusal: Refusal) -> Self {
+        Self::Refused(refusal.into())
+    }
+}
+
+impl From<StorageError> for Stop {
+    fn from(error: StorageError) -> Self {
+        Self::Storage(error)
+    }
+}
+
+/// Executes the call in these operations, in a cluster that has switched, and returns its result.
+///
+/// # Errors
+/// Only when the storage fails.
+pub fn execute_call(
+    view: &mut dyn StateView,
+    context: &mut CallContext<'_>,
+    operations: &[u8],
+) -> Result<Vec<u8>, StorageError> {
+    let mut layer = TransactionView::new(view);
+    match run(&mut layer, context, operations) {
+        Ok((implied, reply)) => {
+            layer.commit();
+            Ok(implied.result(&Ok(reply)))
+        }
+        Err(Stop::Refused(error)) => Ok(Reply::encode(&Err(error))),
+        Err(Stop::Storage(error)) => Err(error),
+    }
+}
+
+fn run(
+    view: &mut dyn StateView,
+    context: &mut CallContext<'_>,
+    operations: &[u8],
+) -> Result<(Implied, Reply), Stop> {
+    let (call, offsets) = Call::decode_with_offsets(operations)?;
+    call.check(context.request.client, context.request.limits)?;
+    let mut writer = Writer::new(view, context.request.height);
+    let before = writer.revisions()?.ok_or_else(Revisions::missing)?;
+    let mut implied = Implied::default();
+    let response = match &call {
+        Call::Barrier => Response::Barrier { compacted: before.compacted },
+        Call::Op(op) => {
+            let result = ops::execute(&mut writer, context, &mut implied, before, op, &offsets)?;
+            if let Some(stamp) = stamp::make(writer.view(), op, &result)? {
+                implied.kept.push(charged(&stamp, &mut context.budget)?);
+            }
+            Response::Op(result)
+        }
+        Call::Compact(revision) => {
+            compacted(before, *revision)?.store(writer.view());
+            Response::Compacted
+        }
+        Call::Lease(call) => {
+            let response = leases::execute(&mut writer, context, call)?;
+            // As for a range delete, the block's answers bound the keys that its revocations remove.
+            for key in writer.removed() {
+                implied.removed.push(charged(key, &mut context.budget)?);
+            }
+            Response::Lease(response)
+        }
+    };
+    let revision = writer.finish().unwrap_or(before.current);
+    Ok((implied, Reply { revision, response }))
+}
+
+/// The revisions after a compaction, which has to move on from the last one.
+fn compacted(before: Revisions, revision: Revision) -> Result<Revisions, CallError> {
+    before.check(revision)?;
+    if revision == before.compacted {
+        return Err(CallError::Compacted { oldest: revision });
+    }
+    Ok(Revisions { compacted: revision, ..before })
+}

@@ -1,0 +1,105 @@
+//! A change of a key, with its place, its author and its cause.
+
+use crate::governance::EventPrefixes;
+use crate::kv::call::PutLease;
+use crate::types::{ClientId, RequestPosition, Sequence, Timestamp};
+use conclave_crypto::Digest;
+use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
+
+/// The place of a change in the ledger. Ordered as executed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Place {
+    /// The request that made it.
+    pub position: RequestPosition,
+    /// Its number among all changes of that request, from 0.
+    pub step: u32,
+}
+
+/// One put or delete.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Change {
+    /// The key.
+    #[serde(with = "serde_bytes")]
+    pub key: Vec<u8>,
+    /// The new version and value; `None` for a delete.
+    pub put: Option<(u64, ByteBuf)>,
+    /// The lease, as the put has named it.
+    pub lease: PutLease,
+    /// Where it was made. Without an origin, only the height is known.
+    pub place: Place,
+    /// `None` for a row of a snapshot.
+    pub origin: Option<Origin>,
+}
+
+/// The author, the time and the cause of a change.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Origin {
+    /// The time of its block.
+    pub time: Timestamp,
+    /// The key that signed the request: a client's, an owner's or a replica's, as the cause says.
+    pub signer: ClientId,
+    /// The organization, if the signer is a client.
+    pub organization: Option<String>,
+    /// The kind of request.
+    pub cause: Cause,
+    /// Whether an application wrote the key under the prefix of its events.
+    pub is_event: bool,
+}
+
+/// The kinds of requests that change keys.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Cause {
+    /// A client wrote to the store.
+    Write,
+    /// A client called this application.
+    Call(String),
+    /// An owner cast the last vote for this proposal, which deploys or configures an application.
+    Deployment(Digest),
+    /// An owner submitted rows of an earlier cluster, as this proposal allows.
+    Recovery(Digest),
+    /// A replica cast the vote that ended the key's lease.
+    Expiry,
+}
+
+impl Place {
+    /// This step of a request.
+    #[must_use]
+    pub fn new(position: RequestPosition, step: u32) -> Self {
+        Self { position, step }
+    }
+
+    /// The place before all changes of this block.
+    #[must_use]
+    pub fn start_of(height: Sequence) -> Self {
+        Self { position: RequestPosition { height, index: 0 }, step: 0 }
+    }
+}
+
+impl Change {
+    /// Its bytes in a reply, roughly.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        size_of::<Self>() + self.key.len() + self.put.as_ref().map_or(0, |(_, value)| value.len())
+    }
+
+    /// Fills in what only the registry knows. It may be that of any later state: a client never changes its organization, and
+    /// only an application can write under its events' prefix from the first event on.
+    ///
+    /// # Errors
+    /// That of `organization_of`.
+    pub fn attribute<E>(
+        &mut self,
+        events: &EventPrefixes,
+        organization_of: impl FnOnce(&ClientId) -> Result<Option<String>, E>,
+    ) -> Result<(), E> {
+        let Some(origin) = &mut self.origin else { return Ok(()) };
+        if matches!(origin.cause, Cause::Write | Cause::Call(_)) {
+            origin.organization = organization_of(&origin.signer)?;
+        }
+        // Before the prefix was closed, any writer could put an imitation there.
+        origin.is_event = matches!(origin.cause, Cause::Call(_) | Cause::Deployment(_))
+            && events.owner_of(&self.key).is_some();
+        Ok(())
+    }
+}

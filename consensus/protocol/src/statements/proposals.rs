@@ -1,0 +1,148 @@
+//! OSDI'99 §4.4: computes O, which a new primary proposes again. Each backup computes it too.
+
+use super::certificate::Statement;
+use super::prepared::PreparedCertificate;
+use super::view_change::{NewView, ViewChange};
+use crate::message::Batch;
+use crate::types::{Sequence, View};
+use conclave_crypto::digest::Digest;
+use conclave_crypto::mistake;
+use std::collections::BTreeMap;
+
+/// min-s and, for each sequence up to max-s, the digest that O proposes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Proposals {
+    /// min-s.
+    pub start: Sequence,
+    /// O.
+    pub digests: Vec<(Sequence, Digest)>,
+}
+
+/// Two certificates of one view and sequence for different batches: more than f replicas lied.
+#[derive(Debug)]
+pub struct Conflict(pub Box<(PreparedCertificate, PreparedCertificate)>);
+
+/// OSDI'99 §4.4: min-s is the latest stable checkpoint in V, max-s the highest sequence in any P;
+/// between them the certificate of the highest view wins, and a gap becomes a null batch.
+pub fn proposals_of<'a>(
+    changes: impl Iterator<Item = &'a ViewChange> + Clone,
+) -> Result<Proposals, Conflict> {
+    let start = changes.clone().map(|change| change.stable).max().unwrap_or_default();
+    let mut best: BTreeMap<Sequence, &PreparedCertificate> = BTreeMap::new();
+    let certificates = changes.flat_map(|change| &change.prepared);
+    for certificate in certificates.filter(|it| it.statement.sequence > start) {
+        let Statement { view, sequence, digest, .. } = certificate.statement;
+        let known = best.entry(sequence).or_insert(certificate);
+        if known.statement.view == view && known.statement.digest != digest {
+            return Err(Conflict(Box::new(((*known).clone(), certificate.clone()))));
+        }
+        if overrules(view, known.statement.view) {
+            *known = certificate;
+        }
+    }
+    let end = best.last_key_value().map_or(start, |(sequence, _)| *sequence);
+    let digest_at = |sequence: Sequence| {
+        best.get(&sequence).map_or_else(|| Batch::null().digest(), |it| it.statement.digest)
+    };
+    let all = (start.0..end.0).map(|n| Sequence(n).next());
+    let slots = all.filter(|n| is_proposed_again(best.contains_key(n)));
+    #[cfg(test)]
+    let slots = slots.inspect(|_| SLOTS_COMPUTED.set(SLOTS_COMPUTED.get() + 1));
+    let digests = slots.map(|n| (n, digest_at(n))).collect();
+    Ok(Proposals { start, digests })
+}
+
+/// Whether V is of the NEW-VIEW's view, and O the one that follows from it (OSDI'99 §4.4). `changes` has V in the order
+/// in which the NEW-VIEW names it.
+pub(crate) fn follows_from(new_view: &NewView, changes: &[ViewChange]) -> bool {
+    let named = new_view.changes.iter().map(|(id, _)| *id);
+    let of_the_view = named.eq(changes.iter().map(|change| change.replica))
+        && changes.iter().all(|it| it.view == new_view.view && it.epoch == new_view.epoch);
+    let claimed = new_view.proposals.iter().map(|it| (it.statement.sequence, it.statement.digest));
+    // Nothing bounds the statements in a file. So O is computed only if it is as long as the one in the NEW-VIEW.
+    let start = changes.iter().map(|it| it.stable).max().unwrap_or_default();
+    let certified = changes.iter().flat_map(|it| &it.prepared).map(|it| it.statement.sequence);
+    let length = certified.max().map_or(0, |end| end.0.saturating_sub(start.0));
+    let follows = length == new_view.proposals.len() as u64
+        && proposals_of(changes.iter())
+            .is_ok_and(|proposals| claimed.eq(proposals.digests.iter().copied()));
+    of_the_view && follows
+}
+
+/// §4.4: whether a certificate of `view` takes the place of one of `known`. The batch of the higher view may have been
+/// decided.
+fn overrules(view: View, known: View) -> bool {
+    if mistake!("lower-view-certificate-preferred") {
+        return view < known;
+    }
+    known < view
+}
+
+/// §4.4: whether O names this slot. O has no gaps.
+fn is_proposed_again(has_certificate: bool) -> bool {
+    has_certificate || !mistake!("gap-left-open")
+}
+
+#[cfg(test)]
+thread_local! {
+    /// The slots of O that this thread has computed. Each takes time and memory.
+    pub(crate) static SLOTS_COMPUTED: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::{Epoch, ReplicaId};
+    use conclave_crypto::digest::digest;
+
+    fn certificate(sequence: u64, view: u64, batch: u8) -> PreparedCertificate {
+        let digest = digest("test", &[&[batch]]);
+        let statement =
+            Statement { epoch: Epoch(0), view: View(view), sequence: Sequence(sequence), digest };
+        let pre_prepare = conclave_crypto::keys::SecretKey::from_seed([1; 32]).sign(&[]);
+        PreparedCertificate { statement, pre_prepare, prepares: Vec::new() }
+    }
+
+    fn change(stable: u64, prepared: Vec<PreparedCertificate>) -> ViewChange {
+        ViewChange {
+            epoch: Epoch(0),
+            view: View(9),
+            replica: ReplicaId(0),
+            stable: Sequence(stable),
+            certificate: None,
+            prepared,
+        }
+    }
+
+    #[test]
+    fn the_highest_view_wins_and_a_gap_is_a_null_batch() {
+        let one = change(0, vec![certificate(1, 1, 1), certificate(3, 0, 3)]);
+        let two = change(0, vec![certificate(1, 2, 7)]);
+        let proposals = proposals_of([&one, &two].into_iter()).unwrap();
+        let digests: Vec<Digest> = proposals.digests.iter().map(|(_, digest)| *digest).collect();
+        let expected = [
+            certificate(1, 2, 7).statement.digest,
+            Batch::null().digest(),
+            certificate(3, 0, 3).statement.digest,
+        ];
+        assert_eq!(digests, expected);
+    }
+
+    #[test]
+    fn nothing_at_or_below_the_latest_stable_checkpoint_is_proposed_again() {
+        let one = change(2, vec![certificate(3, 0, 3)]);
+        let two = change(0, vec![certificate(1, 0, 1), certificate(2, 0, 2)]);
+        let proposals = proposals_of([&one, &two].into_iter()).unwrap();
+        assert_eq!(proposals.start, Sequence(2));
+        assert_eq!(proposals.digests.len(), 1);
+        let empty = proposals_of([&change(5, vec![]), &two].into_iter()).unwrap();
+        assert!(empty.digests.is_empty());
+    }
+
+    #[test]
+    fn two_batches_prepared_in_one_view_are_a_conflict() {
+        let one = change(0, vec![certificate(1, 1, 1)]);
+        let two = change(0, vec![certificate(1, 1, 2)]);
+        assert!(proposals_of([&one, &two].into_iter()).is_err());
+    }
+}
