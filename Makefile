@@ -135,7 +135,7 @@ screenshots: build
 
 ## verify-page: target/verify.html, which checks receipts in a browser; needs Rust's WebAssembly target
 verify-page:
-	verdict/page/build
+	verifier/rust/page/build
 
 ## docs: the manual as a site with search, and the Rust libraries' reference, in target/site
 docs: verify-page

@@ -28,7 +28,7 @@ const AS_DEMO: &str = "document.body.classList.add('in-demo')";
 
 #[test]
 fn the_modules_pass_the_checks_of_typescript() {
-    for page in [crowd::PAGE, "../verdict/page"] {
+    for page in [crowd::PAGE, "../verifier/rust/page"] {
         let checked =
             match Command::new("tsc").arg("-p").arg(format!("{page}/jsconfig.json")).output() {
                 Err(error) if error.kind() == std::io::ErrorKind::NotFound => {

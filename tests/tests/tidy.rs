@@ -16,11 +16,11 @@ use std::process::Command;
 
 /// Paths in which the engines may be called by name. All other code uses the trait `Engine`.
 const ENGINE_NAMES_ALLOWED: [&str; 14] = [
-    "consensus/src/agreement/pbft",
-    "consensus/src/agreement/raft",
-    "consensus/src/agreement/tendermint",
+    "consensus/engines/src/pbft",
+    "consensus/engines/src/raft",
+    "consensus/engines/src/tendermint",
     // States which faults each protocol tolerates.
-    "consensus/src/common/quorum.rs",
+    "consensus/protocol/src/quorum.rs",
     // These declare the modules.
     "consensus/src/lib.rs",
     "consensus/src/agreement/mod.rs",
@@ -80,13 +80,13 @@ const LAYERED: [(&str, &str); 17] = [
     ("client/records/src", "crate::"),
     ("client/src/cli/import", "crate::cli::import::"),
     ("config/src", "crate::"),
-    ("consensus/src/agreement/byzantine", "crate::agreement::byzantine::"),
-    ("consensus/src/agreement/pbft", "crate::agreement::pbft::"),
-    ("consensus/src/agreement/raft", "crate::agreement::raft::"),
-    ("consensus/src/agreement/tendermint", "crate::agreement::tendermint::"),
-    ("consensus/src/execution/staging", "crate::execution::staging::"),
+    ("consensus/engines/src/byzantine", "crate::agreement::byzantine::"),
+    ("consensus/engines/src/pbft", "crate::agreement::pbft::"),
+    ("consensus/engines/src/raft", "crate::agreement::raft::"),
+    ("consensus/engines/src/tendermint", "crate::agreement::tendermint::"),
+    ("consensus/ledger/src/staging", "crate::execution::staging::"),
     ("consensus/src/host", "crate::host::"),
-    ("consensus/src/state_sync", "crate::state_sync::"),
+    ("consensus/ledger/src/state_sync", "crate::state_sync::"),
     ("crypto/src", "crate::"),
     ("crypto/src/quic", "crate::quic::"),
     ("etcd/src", "crate::"),
@@ -476,7 +476,7 @@ fn only_the_wire_module_knows_the_encoder() {
         // In two pieces, so that this line is no violation.
         let encoder = concat!("bincode", "::");
         for (number, line) in source.text.lines().enumerate() {
-            let allowed = source.path == "consensus/src/common/wire.rs" || source.is_test;
+            let allowed = source.path == "consensus/protocol/src/wire.rs" || source.is_test;
             if !allowed && code(line).contains(encoder) {
                 writeln!(found, "{}:{}: {}", source.path, number + 1, line.trim()).unwrap();
             }

@@ -837,7 +837,7 @@ mod tests {
             "config/src",
             "crypto/src/envelope",
             "crypto/src/signature.rs",
-            "module/src",
+            "consensus/wasm/src",
             "node/src",
         ] {
             names_below(part, "mistake!(\"", &mut found);

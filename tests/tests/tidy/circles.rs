@@ -11,13 +11,13 @@ use std::fmt::Write as _;
 const TOLERATED: [(&str, &str); 3] = [
     // A write of a key reaches leases and the changelog, which write and read keys. A ledger is verified by executing it.
     (
-        "consensus/src/execution",
+        "consensus/ledger/src",
         "applications changelog executor governance history kv leases ledger overlay own_snapshot registry sessions \
          state_machine",
     ),
     // Calls and transactions share their limits and their encoding of results.
     (
-        "consensus/src/execution/kv",
+        "consensus/ledger/src/kv",
         "ambiguous budget call changes implied revisions row store writer",
     ),
     // Replicas, clients and attackers act on the fabric, which shows their acts to checks that know all of them.

@@ -8,7 +8,7 @@
 //! changes through a [`Writer`](super::kv::Writer), like those of any other request. The [`Answer`](conclave_protocol::applications::Answer) lists them.
 //! `emitting` writes a module's events, which are rows too. `BlockFuel` bounds the work of each organization, and [`Activity`] shows other threads which code runs.
 //!
-//! `docs/internals/application-rules.md` has the rules and their reasons, and `registry/tests/applications.rs` their tests.
+//! `docs/internals/application-rules.md` has the rules and their reasons, and `consensus/tests/governance/applications.rs` their tests.
 
 mod activity;
 mod emitting;

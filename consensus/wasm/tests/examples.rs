@@ -16,7 +16,7 @@ const ORGANIZATIONS: [&str; 4] = ["acme", "globex", "zürich", "nobody"];
 /// A committed build, or a fresh one from the directory in `CONCLAVE_MODULES`.
 pub(crate) fn bytes(file: &str) -> Vec<u8> {
     let directory =
-        std::env::var("CONCLAVE_MODULES").unwrap_or_else(|_| "../examples/modules".to_owned());
+        std::env::var("CONCLAVE_MODULES").unwrap_or_else(|_| "../../examples/modules".to_owned());
     std::fs::read(format!("{directory}/{file}.wasm")).unwrap()
 }
 
