@@ -28,7 +28,7 @@ use crate::parse::name;
 use conclave_crypto::{Digest, SecretKey};
 use conclave_protocol::limits;
 use conclave_protocol::membership::{ClientEntry, Genesis, Limits, Member, Membership, Role};
-use conclave_protocol::protocols::Algorithm;
+use conclave_protocol::protocols::Protocol;
 use conclave_protocol::types::{Epoch, ReplicaId};
 use conclave_protocol::version::{ClusterVersion, LeftBehind};
 use std::path::{Path, PathBuf};
@@ -56,7 +56,7 @@ pub struct TestnetOptions {
     /// The organizations, to which replicas and clients are assigned in turn; if empty, one per replica.
     pub organizations: Vec<String>,
     /// How the replicas agree.
-    pub protocol: Algorithm,
+    pub protocol: Protocol,
     /// The version to which the cluster switches in its first block. At version 1 the replicas have neither consents nor owners.
     pub version: ClusterVersion,
     /// The port of replica 0. Replica i has this + 10·i, the next one for clients, and the one after for HTTP.
@@ -78,7 +78,7 @@ impl TestnetOptions {
             replicas: 4,
             clients: 4,
             organizations: Vec::new(),
-            protocol: Algorithm::default(),
+            protocol: Protocol::default(),
             version: ClusterVersion::NEWEST,
             base_port: BASE_PORT,
             hosts: vec!["127.0.0.1".to_owned()],

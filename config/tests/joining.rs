@@ -18,7 +18,7 @@ use conclave_protocol::epoch_chain::EpochLink;
 use conclave_protocol::join::{Join, Seat};
 use conclave_protocol::membership::{Limits, Member, membership_change_digest};
 use conclave_protocol::message::{BlockHeader, Checkpoint, CheckpointCertificate, CheckpointVote};
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use conclave_protocol::types::{Epoch, ReplicaId, Sequence};
 use conclave_protocol::version::{ClusterVersion, LeftBehind};
 use conclave_protocol::wire;
@@ -303,7 +303,7 @@ fn founders_assemble_the_same_genesis_from_their_files_in_any_order() {
         let (name, files) = ("trade".to_owned(), files.to_vec());
         assemble(&AssembleOptions {
             name,
-            protocol: Protocol::Pbft.into(),
+            protocol: EngineKind::Pbft.into(),
             limits: Limits::default(),
             files,
         })

@@ -9,7 +9,7 @@ use conclave_config::testnet::{Testnet, TestnetOptions, testnet};
 use conclave_config::{ConfigError, ExitCode, genesis};
 use conclave_crypto::SecretKey;
 use conclave_protocol::membership::Role;
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use conclave_protocol::version::ClusterVersion;
 use std::fs;
 use std::path::Path;
@@ -50,7 +50,7 @@ fn a_generated_cluster_loads_as_what_was_asked_for() {
         assert_eq!(node.client_listen_address, format!("127.0.0.1:271{i}1").parse().unwrap());
         assert_eq!(node.config.http_address, Some(format!("127.0.0.1:271{i}2").parse().unwrap()));
         assert!(node.config.data.is_dir());
-        assert_eq!(node.protocol, Protocol::Pbft);
+        assert_eq!(node.protocol, EngineKind::Pbft);
     }
     for (i, home) in net.clients.iter().enumerate() {
         let client = ClientHome::load(home).unwrap();
@@ -128,7 +128,7 @@ fn two_clusters_of_the_same_options_are_different_clusters() {
 }
 
 fn raft_of<const N: usize>(options: &mut TestnetOptions) {
-    options.protocol = Protocol::Raft.into();
+    options.protocol = EngineKind::Raft.into();
     options.replicas = N;
 }
 
@@ -141,7 +141,7 @@ fn a_raft_cluster_may_have_fewer_than_four_replicas() {
     let net = testnet(&options, no_journal).unwrap();
     assert_eq!(net.genesis.protocol, "raft");
     assert!(net.overweight.is_empty(), "with Raft no organization runs too many replicas");
-    assert_eq!(NodeHome::load(&net.nodes[1]).unwrap().protocol, Protocol::Raft);
+    assert_eq!(NodeHome::load(&net.nodes[1]).unwrap().protocol, EngineKind::Raft);
 }
 
 #[test]

@@ -4,12 +4,12 @@
 mod authority;
 mod common;
 mod disputes;
+mod early_checkpoints;
 mod fence;
 mod governance;
 mod installing;
 mod ledger_epochs;
 mod lost_journals;
-mod marks;
 mod pbft_bounds;
 mod pbft_epochs;
 mod pbft_evidence;

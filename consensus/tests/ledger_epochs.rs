@@ -2,7 +2,7 @@
 
 use conclave_consensus::host::{LedgerHost, LedgerNews, LedgerOutput, LedgerTask};
 use conclave_consensus::server::reads::Reads;
-use conclave_engines::verifier::Verifier;
+use conclave_engines::request_verifier::RequestVerifier;
 use conclave_ledger::fixture::{
     certify, change, checkpoint, committed, open, rejoin, run, run_with_checkpoint,
 };
@@ -42,7 +42,7 @@ fn an_independent_ledger_stores_only_the_end_of_an_epoch_that_fits_its_own_block
         let mut executor = open(&Arc::new(MemoryStorage::new()));
         run(&mut executor, own);
         let mut host = LedgerHost::new(executor, Arc::new(Reads::<u16>::new(0)));
-        host.make_independent(Arc::new(Verifier::trusting()), genesis().cluster());
+        host.make_independent(Arc::new(RequestVerifier::trusting()), genesis().cluster());
         host.handle(LedgerTask::EpochEnds(vec![end.clone()])).unwrap();
         let mut outputs = std::iter::from_fn(|| host.poll().unwrap());
         assert_eq!(

@@ -3,10 +3,10 @@
 
 use crate::common::driver::Gated;
 use conclave_consensus::host::{ReplicaEvent, ReplicaHost, ReplicaOutput};
+use conclave_engines::durability_gate::WriteNumber;
 use conclave_engines::engine::{
     After, DecodeContext, Effect, Engine, Input, JournalKey, Record, Reject, To,
 };
-use conclave_engines::replica::WriteNumber;
 use conclave_protocol::decision::Committed;
 use conclave_protocol::engine_status::EngineStatus;
 use conclave_protocol::membership::Membership;

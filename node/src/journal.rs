@@ -40,8 +40,8 @@ pub use thread::{JournalMetrics, JournalThread};
 
 use crate::storage::{Cause, Kind, Layered, OpenError, RocksStorage, SharedResources};
 use conclave_crypto::digest::Digest;
+use conclave_engines::durability_gate::{JournalWrite, WriteNumber};
 use conclave_engines::engine::{JournalKey, Record};
-use conclave_engines::replica::{JournalWrite, WriteNumber};
 use conclave_ledger::storage::{Durability, Storage, TableReader, WriteBatch};
 use conclave_protocol::table::{StorageError, Table};
 use conclave_protocol::types::Sequence;

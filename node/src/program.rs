@@ -24,7 +24,7 @@ use conclave_engines::pbft::Pbft;
 use conclave_engines::raft::RaftConfig;
 use conclave_engines::raft::family::Family;
 use conclave_engines::tendermint::Tendermint;
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use std::io::{ErrorKind, IsTerminal, Read, Write as _};
 use std::path::PathBuf;
 use std::task::Poll;
@@ -233,17 +233,17 @@ fn start(args: StartArgs) -> Result<(), CommandError> {
     let _entered = span.enter();
     // The one place that chooses the engine.
     let ended = match home.protocol {
-        Protocol::Pbft => {
+        EngineKind::Pbft => {
             let lost_journal = LostJournal::Rejoin(Pbft::rejoin_marker);
             let start = EngineStart { lost_journal, hands_over: true, recover: recover_pbft };
             server::run(args.home, home, version, &shutdown, start)
         }
-        Protocol::Tendermint => {
+        EngineKind::Tendermint => {
             let lost_journal = LostJournal::Rejoin(Tendermint::rejoin_marker);
             let start = EngineStart { lost_journal, hands_over: true, recover: recover_tendermint };
             server::run(args.home, home, version, &shutdown, start)
         }
-        Protocol::Raft => {
+        EngineKind::Raft => {
             let lost_journal = LostJournal::Refuse;
             let start = EngineStart { lost_journal, hands_over: true, recover: recover_raft };
             server::run(args.home, home, version, &shutdown, start)

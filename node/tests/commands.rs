@@ -9,7 +9,7 @@ use conclave_crypto::SecretKey;
 use conclave_node::commands::{CommandError, init, keygen, testnet};
 use conclave_node::journal::{Journal, JournalError};
 use conclave_node::storage::{Kind, OpenError, SharedResources};
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use std::fs;
 use std::path::Path;
 
@@ -46,7 +46,7 @@ fn a_testnet_has_a_journal_without_votes_for_each_replica() {
         let home = NodeHome::load(directory.path().join(format!("net/node{id}"))).unwrap();
         assert_eq!(home.genesis.limits.view_change_timeout_ms, 300);
         let records = open_journal(&home).unwrap().load().unwrap();
-        let initial = journals::initial_records(Protocol::Pbft);
+        let initial = journals::initial_records(EngineKind::Pbft);
         assert_eq!(records, [(initial[0].key, initial[0].bytes.clone())]);
     }
     assert!(!directory.path().join("net/node5").exists());

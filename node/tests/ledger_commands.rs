@@ -22,7 +22,7 @@ use conclave_node::storage::{Kind, OpenError, RocksStorage, SharedResources};
 use conclave_protocol::decision::Committed;
 use conclave_protocol::kv::Transaction;
 use conclave_protocol::message::{Batch, Request, RequestBody, SignedRequest};
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use conclave_protocol::statements::certificate::{CommitCertificate, Statement};
 use conclave_protocol::table::Table;
 use conclave_protocol::types::{Epoch, RequestNumber, Sequence, SessionId, Term, Timestamp, View};
@@ -120,7 +120,7 @@ impl Cluster {
         let time = Timestamp(1_000 * height);
         let batch = Batch::new(time, height.is_multiple_of(5), None, vec![self.sign(body)]);
         let sequence = Sequence(height);
-        if self.nodes[0].protocol == Protocol::Raft {
+        if self.nodes[0].protocol == EngineKind::Raft {
             let proof = wire::encode(&Term(1));
             return Committed { sequence, epoch: Epoch(0), batch: Arc::new(batch), proof };
         }

@@ -6,8 +6,8 @@
 use crate::ledger_commands::{Cluster, VERIFY, json, start};
 use crate::support::{cluster, copy_directory, files};
 use conclave_config::ExitCode;
+use conclave_engines::durability_gate::{JournalWrite, WriteNumber};
 use conclave_engines::engine::{JournalKey, Record};
-use conclave_engines::replica::{JournalWrite, WriteNumber};
 use conclave_ledger::storage::{Durability, Storage as _, WriteBatch};
 use conclave_node::journal::{Journal, JournalError, LOG_FILE, Layout};
 use conclave_node::storage::{Kind, RocksStorage, SharedResources};

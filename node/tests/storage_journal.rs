@@ -4,8 +4,8 @@
 
 use crate::support;
 
+use conclave_engines::durability_gate::{JournalWrite, WriteNumber};
 use conclave_engines::engine::{JournalKey, Record};
-use conclave_engines::replica::{JournalWrite, WriteNumber};
 use conclave_ledger::memory_storage::MemoryStorage;
 use conclave_ledger::storage::Storage;
 use conclave_node::journal::{

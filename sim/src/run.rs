@@ -9,7 +9,7 @@ use conclave_crypto::simulation;
 use conclave_engines::pbft::Pbft;
 use conclave_engines::raft::family::Family;
 use conclave_engines::tendermint::Tendermint;
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use std::cell::RefCell;
 use std::io::Write;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -60,7 +60,7 @@ fn colluding(
     trace: Option<Box<dyn Write>>,
 ) -> Outcome {
     simulated(true, options.mistake, || match options.protocol {
-        Protocol::Tendermint => collusion::play::<Tendermint>(seed, colluders, trace, panicked),
+        EngineKind::Tendermint => collusion::play::<Tendermint>(seed, colluders, trace, panicked),
         _ => collusion::play::<Pbft>(seed, colluders, trace, panicked),
     })
 }
@@ -73,9 +73,9 @@ pub fn planned(
     trace: Option<Box<dyn Write>>,
 ) -> Outcome {
     simulated(plan.keyed, mistake, || match plan.protocol {
-        Protocol::Pbft => play::<Pbft>(plan, trace),
-        Protocol::Tendermint => play::<Tendermint>(plan, trace),
-        Protocol::Raft => play::<Family>(plan, trace),
+        EngineKind::Pbft => play::<Pbft>(plan, trace),
+        EngineKind::Tendermint => play::<Tendermint>(plan, trace),
+        EngineKind::Raft => play::<Family>(plan, trace),
     })
 }
 

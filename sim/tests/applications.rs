@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test stops at surprises")]
 
 use conclave_application::{Application, Caller, Refused, State};
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use conclave_sim::application::{INVARIANT, Workload};
 use conclave_sim::hunt::{Hunt, Until, hunt};
 
@@ -28,7 +28,7 @@ fn a_module_is_configured_and_its_consumers_miss_no_event() {
 
 fn hunt_reaches_all_marks(application: &str, rule: &str) {
     let jobs = std::thread::available_parallelism().map_or(1, usize::from);
-    let options = Workload::named(application).unwrap().options(Protocol::Pbft);
+    let options = Workload::named(application).unwrap().options(EngineKind::Pbft);
     let until = Until::Seeds(30);
     let found = hunt(&Hunt { from: 0, until, jobs, options, stop_at_first: false }, &|_| ());
     assert!(found.findings.is_empty(), "{:?}", found.findings);

@@ -1,6 +1,6 @@
 //! Independent replicas and their clients: against two and three colluders of four, and among at most f liars.
 
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use conclave_sim::hunt::{Hunt, Until, hunt};
 use conclave_sim::plan::Options;
 use conclave_sim::run;
@@ -11,7 +11,7 @@ const FETCHES_BLOCKS: &str = "an independent replica fetches blocks in place of 
 /// Requires of both protocols that no seed breaks a property, and that some seed reaches each mark.
 fn holds(options: &Options, seeds: u64, marks: &[&str]) {
     let jobs = std::thread::available_parallelism().map_or(1, usize::from);
-    for protocol in [Protocol::Pbft, Protocol::Tendermint] {
+    for protocol in [EngineKind::Pbft, EngineKind::Tendermint] {
         let (options, until) = (Options { protocol, ..options.clone() }, Until::Seeds(seeds));
         let found = hunt(&Hunt { from: 0, until, jobs, options, stop_at_first: false }, &|_| ());
         let line = |it: &conclave_sim::hunt::Finding| format!("seed {}: {}", it.seed, it.violation);

@@ -1,7 +1,7 @@
 //! Every protocol survives a power failure at the boundaries between its effects.
 #![allow(clippy::unwrap_used, reason = "a test stops at surprises")]
 
-use conclave_protocol::protocols::Protocol::{self, Pbft, Raft, Tendermint};
+use conclave_protocol::protocols::EngineKind::{self, Pbft, Raft, Tendermint};
 use conclave_protocol::protocols::Relative;
 use conclave_sim::hunt::crash_points::CrashScene::{
     self, CatchUp, Checkpoint, Normal, Rejoin, StateTransfer, ViewChange,
@@ -9,7 +9,7 @@ use conclave_sim::hunt::crash_points::CrashScene::{
 use conclave_sim::hunt::crash_points::{CrashPoints, Victim};
 
 /// Lets the power fail at every `one`-th boundary of each replica, and at every `all`-th boundary for all of them.
-fn survives(protocol: Protocol, replicas: u16, scene: CrashScene, (one, all): (u64, u64)) {
+fn survives(protocol: EngineKind, replicas: u16, scene: CrashScene, (one, all): (u64, u64)) {
     let points = CrashPoints { relative: None, protocol, replicas, scene, mistake: None };
     (0..replicas).for_each(|place| survives_for(points, Victim::One(place), one));
     survives_for(points, Victim::All, all);

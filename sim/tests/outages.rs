@@ -1,7 +1,7 @@
 //! Many sessions of one key come back together after a long partition.
 
 use conclave_protocol::membership::Limits;
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use conclave_sim::client::{Habit, Load};
 use conclave_sim::plan::{Attackers, Options, Plan, Switch, slow_links};
 use conclave_sim::run;
@@ -13,7 +13,7 @@ const SESSIONS: u64 = 256;
 
 /// Each session has four callers, which time out after ten seconds and call again. The checks of every run include that no
 /// correct client is throttled.
-fn plan(protocol: Protocol, reconnects: bool) -> Plan {
+fn plan(protocol: EngineKind, reconnects: bool) -> Plan {
     let options = Options {
         protocol,
         replicas: Some(4),
@@ -51,7 +51,7 @@ fn plan(protocol: Protocol, reconnects: bool) -> Plan {
 
 #[test]
 fn all_sessions_of_a_key_write_within_ten_seconds_after_a_partition_of_ten_minutes() {
-    for protocol in [Protocol::Pbft, Protocol::Tendermint, Protocol::Raft] {
+    for protocol in [EngineKind::Pbft, EngineKind::Tendermint, EngineKind::Raft] {
         for reconnects in [false, true] {
             let plan = plan(protocol, reconnects);
             let healed = plan.heal_at;

@@ -1,7 +1,7 @@
 //! A default hunt mixes all that can be mixed.
 
 use clap::ValueEnum;
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use conclave_sim::plan::short::Length;
 use conclave_sim::plan::{Fault, Feature, Options, Plan, RunKind};
 use std::collections::BTreeSet;
@@ -44,7 +44,7 @@ const APART: [(&str, &str); 3] = [
 fn every_pair_of_features_occurs_in_the_first_thousand_seeds() {
     let named = |feature: &Feature| (format!("{feature:?}"), *feature);
     let named_part = |(name, feature, _): &Part| ((*name).to_owned(), *feature);
-    for protocol in Protocol::ALL {
+    for protocol in EngineKind::ALL {
         let all = Feature::value_variants().iter().map(named).chain(PARTS.iter().map(named_part));
         let mut missing = pairs(all.filter(|(_, it)| it.occurs_with(protocol)));
         let options = Options { protocol, length: Length::Mixed, ..Options::default() };

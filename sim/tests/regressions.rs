@@ -2,7 +2,7 @@
 //!
 //! A bug that a short search finds again is a planted mistake instead, in `sim/src/mistakes/regressions.rs`.
 
-use conclave_protocol::protocols::{Protocol, Relative};
+use conclave_protocol::protocols::{EngineKind, Relative};
 use conclave_sim::plan::short::Length;
 use conclave_sim::plan::{Attackers, Options, StoryChoice, Switch};
 use conclave_sim::run;
@@ -14,7 +14,7 @@ const SEARCHED_MAX: u64 = 2_000;
 #[test]
 fn the_checks_see_a_block_whose_process_died_before_it_could_report_it() {
     let options = Options {
-        protocol: Protocol::Raft,
+        protocol: EngineKind::Raft,
         replicas: Some(1),
         pruning: Switch::Always,
         coordination: Switch::Always,
@@ -62,7 +62,7 @@ fn a_primary_is_not_found_slow_for_a_backlog_that_is_long_gone() {
 fn a_candidate_with_an_outdated_timeout_does_not_outbid_the_others_for_ever() {
     // It sat out four of its own timeouts of 50 ms, and theirs was 400 ms.
     let options = Options {
-        protocol: Protocol::Raft,
+        protocol: EngineKind::Raft,
         relative: Some(Relative::Paxos),
         story: StoryChoice::Story("longer-lease"),
         ..short()

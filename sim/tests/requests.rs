@@ -1,6 +1,6 @@
 //! Drawn requests have every form, and meet every refusal.
 
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use conclave_sim::coverage::kinds;
 use conclave_sim::plan::Options;
 use conclave_sim::run;
@@ -27,12 +27,13 @@ const BEYOND_A_RUN: &[&str] = &[
 #[test]
 fn drawn_requests_have_the_results_of_the_models_and_reach_every_refusal() {
     let name = |(path, variant): kinds::Kind| {
-        format!("{}::{variant}", path.trim_start_matches("conclave_consensus::execution::"))
+        format!("{}::{variant}", path.trim_start_matches("conclave_protocol::"))
     };
     let all = [kinds::requests(), kinds::inquiries(), kinds::refusals()].into_iter().flatten();
     let mut missing = BTreeSet::from_iter(all.map(name));
     let excused = BTreeSet::from_iter(BEYOND_A_RUN.iter().map(|it| (*it).to_owned()));
-    for (seed, protocol) in (0..SEEDS_MAX).zip([Protocol::Pbft, Protocol::Raft].into_iter().cycle())
+    for (seed, protocol) in
+        (0..SEEDS_MAX).zip([EngineKind::Pbft, EngineKind::Raft].into_iter().cycle())
     {
         let options = Options { protocol, requests: true, ..Options::default() };
         let seen = kinds::record(|| {

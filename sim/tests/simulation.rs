@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test stops at surprises")]
 
 use conclave_protocol::membership::Limits;
-use conclave_protocol::protocols::{Algorithm, Protocol};
+use conclave_protocol::protocols::{EngineKind, Protocol};
 use conclave_sim::client::Habit;
 use conclave_sim::coverage::{Coverage, kinds};
 use conclave_sim::hunt::{Hunt, Until, hunt};
@@ -46,7 +46,7 @@ const RAFT_SEEDS: u64 = 1_000;
 #[test]
 fn raft_keeps_every_property_in_every_seed_of_its_suite() {
     let jobs = std::thread::available_parallelism().map_or(1, usize::from);
-    let options = Options { protocol: Protocol::Raft, ..Options::default() };
+    let options = Options { protocol: EngineKind::Raft, ..Options::default() };
     let until = Until::Seeds(RAFT_SEEDS);
     let far = Options { unequal: Some(Unequal::FarLeader), ..options.clone() };
     let mut found = hunt(&Hunt { from: 0, until, jobs, options, stop_at_first: false }, &|_| ());
@@ -68,7 +68,7 @@ fn raft_keeps_every_property_in_every_seed_of_its_suite() {
     let missing = found.coverage.missing();
     let missing: Vec<_> = missing
         .iter()
-        .filter(|mark| mark.protocol() == Protocol::Raft && !mark.is_of_relatives())
+        .filter(|mark| mark.protocol() == EngineKind::Raft && !mark.is_of_relatives())
         .collect();
     assert!(missing.is_empty(), "no seed reaches {missing:?}");
 }
@@ -76,7 +76,7 @@ fn raft_keeps_every_property_in_every_seed_of_its_suite() {
 #[test]
 fn the_relatives_of_raft_keep_every_property_in_every_seed_of_their_suite() {
     let jobs = std::thread::available_parallelism().map_or(1, usize::from);
-    for protocol in [Algorithm::Paxos, Algorithm::Vsr, Algorithm::Zab] {
+    for protocol in [Protocol::Paxos, Protocol::Vsr, Protocol::Zab] {
         let (options, until) = (Options::of(protocol), Until::Seeds(RAFT_SEEDS));
         let found = hunt(&Hunt { from: 0, until, jobs, options, stop_at_first: true }, &|_| ());
         let first = found.findings.first().map(|it| (it.seed, it.violation.to_string()));
@@ -93,7 +93,7 @@ const STORY_SEEDS: u64 = 8;
 #[test]
 fn tendermint_keeps_every_property_in_every_seed_of_its_suite_and_in_its_stories() {
     let jobs = std::thread::available_parallelism().map_or(1, usize::from);
-    let suite = Options { protocol: Protocol::Tendermint, ..Options::default() };
+    let suite = Options { protocol: EngineKind::Tendermint, ..Options::default() };
     let told = story::all().filter(|tale| tale.tell.is_of_tendermint()).map(|tale| {
         let (story, attackers) = (StoryChoice::Story(tale.name), Attackers::None);
         let options = Options { story, attackers, calm: true, replicas: Some(4), ..plain() };
@@ -108,7 +108,7 @@ fn tendermint_keeps_every_property_in_every_seed_of_its_suite_and_in_its_stories
         coverage.add(found.coverage.reached());
     }
     let mut missing = coverage.missing();
-    missing.retain(|mark| mark.protocol() == Protocol::Tendermint);
+    missing.retain(|mark| mark.protocol() == EngineKind::Tendermint);
     assert!(missing.is_empty(), "no seed reaches {missing:?}");
 }
 
@@ -120,10 +120,10 @@ fn pages_watches_and_leases_keep_their_properties_with_both_protocols() {
     let jobs = std::thread::available_parallelism().map_or(1, usize::from);
     for (protocol, marks) in [
         (
-            Protocol::Pbft,
+            EngineKind::Pbft,
             &["a watcher gets events", "a liar's feed is found out", "a barrier is ordered"][..],
         ),
-        (Protocol::Raft, &["a watcher gets events", "a watch is compacted"]),
+        (EngineKind::Raft, &["a watcher gets events", "a watch is compacted"]),
     ] {
         let options = Options { protocol, coordination: Switch::Always, ..Options::default() };
         let until = Until::Seeds(COORDINATING);
@@ -139,7 +139,7 @@ fn pages_watches_and_leases_keep_their_properties_with_both_protocols() {
 }
 
 /// Runs long plans without attackers, in clusters of these sizes in turn.
-fn recovers_from_long_plans(protocol: Protocol, sizes: RangeInclusive<u16>, seeds: u64) {
+fn recovers_from_long_plans(protocol: EngineKind, sizes: RangeInclusive<u16>, seeds: u64) {
     for (seed, n) in (0..seeds).zip(sizes.cycle()) {
         let (replicas, attackers) = (Some(n), Attackers::None);
         let options = Options { protocol, replicas, attackers, ..plain() };
@@ -150,17 +150,17 @@ fn recovers_from_long_plans(protocol: Protocol, sizes: RangeInclusive<u16>, seed
 
 #[test]
 fn pbft_recovers_from_long_series_of_faults() {
-    recovers_from_long_plans(Protocol::Pbft, 4..=7, 40);
+    recovers_from_long_plans(EngineKind::Pbft, 4..=7, 40);
 }
 
 #[test]
 fn tendermint_recovers_from_long_series_of_faults() {
-    recovers_from_long_plans(Protocol::Tendermint, 4..=7, 20);
+    recovers_from_long_plans(EngineKind::Tendermint, 4..=7, 20);
 }
 
 #[test]
 fn raft_recovers_from_long_series_of_faults() {
-    recovers_from_long_plans(Protocol::Raft, 1..=9, 120);
+    recovers_from_long_plans(EngineKind::Raft, 1..=9, 120);
 }
 
 /// Seeds of each hunt for marks that only one attack or story reaches.
@@ -230,7 +230,7 @@ fn halves_whose_ledgers_differ_serve_nobody_until_two_are_rebuilt() {
     let jobs = std::thread::available_parallelism().map_or(1, usize::from);
     let (story, attackers) = (StoryChoice::Story("split-ledgers"), Attackers::None);
     let calm = Options { story, attackers, calm: true, replicas: Some(4), ..plain() };
-    for protocol in [Protocol::Pbft, Protocol::Tendermint] {
+    for protocol in [EngineKind::Pbft, EngineKind::Tendermint] {
         let (options, until) = (Options { protocol, ..calm.clone() }, Until::Seeds(12));
         let found = hunt(&Hunt { from: 0, until, jobs, options, stop_at_first: false }, &|_| ());
         assert!(found.findings.is_empty(), "{protocol}: {:?}", found.findings);
@@ -249,7 +249,7 @@ fn liars_that_rejoin_in_each_turn_are_removed() {
         ..plain()
     };
     for (n, liars) in [(7, &[0, 1][..]), (7, &[0, 2]), (13, &[0, 1, 3, 9])] {
-        for protocol in [Protocol::Pbft, Protocol::Tendermint] {
+        for protocol in [EngineKind::Pbft, EngineKind::Tendermint] {
             let mut plan =
                 Plan::new(1, &Options { protocol, replicas: Some(n), ..options.clone() });
             plan.traitors = liars.iter().map(|id| (*id, vec!["turn-rejoiner"])).collect();
@@ -306,7 +306,7 @@ const DEFAULT_SEEDS: u64 = 400;
 
 #[test]
 fn a_default_hunt_keeps_every_property_and_has_every_kind_of_frame_and_request() {
-    let kinds_of = |protocol: Algorithm| {
+    let kinds_of = |protocol: Protocol| {
         let options = Options { length: Length::Mixed, ..Options::of(protocol) };
         let seeds = if protocol.relative().is_some() { DEFAULT_SEEDS / 2 } else { DEFAULT_SEEDS };
         let holds = |seed| {
@@ -323,7 +323,7 @@ fn a_default_hunt_keeps_every_property_and_has_every_kind_of_frame_and_request()
         kinds::record(|| agreed.into_iter().for_each(holds))
     };
     let threads =
-        Vec::from_iter(Algorithm::ALL.iter().map(|it| std::thread::spawn(move || kinds_of(*it))));
+        Vec::from_iter(Protocol::ALL.iter().map(|it| std::thread::spawn(move || kinds_of(*it))));
     let seen = threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect();
     let name =
         |(path, variant): &kinds::Kind| format!("{}::{variant}", path.rsplit("::").next().unwrap());

@@ -7,7 +7,7 @@ use crate::{binaries, wait};
 use conclave_client::cli::for_demo::Shape;
 use conclave_config::home::members_file::MembersFile;
 use conclave_crypto::keys::SecretKey;
-use conclave_protocol::protocols::{Algorithm, Protocol};
+use conclave_protocol::protocols::{EngineKind, Protocol};
 use conclave_protocol::quorum::{Faults, Quorums};
 use conclave_protocol::version::ClusterVersion;
 use lzma_rust2::XzReader;
@@ -36,7 +36,7 @@ const MEMORY_BYTES_MIN: u64 = 2 << 30;
 #[derive(Clone, Debug)]
 pub struct Setup {
     /// The protocol by which the replicas agree.
-    pub protocol: Algorithm,
+    pub protocol: Protocol,
     /// Replicas, each of an organization of its own.
     pub replicas: usize,
     /// Clients for which a home directory is made.
@@ -59,7 +59,7 @@ impl Default for Setup {
     /// machine does not depose a primary that does its work.
     fn default() -> Self {
         Self {
-            protocol: Algorithm::Pbft,
+            protocol: Protocol::Pbft,
             replicas: 4,
             clients: 2,
             limits: vec![("view_change_timeout_ms", VIEW_CHANGE_TIMEOUT.as_millis() as u64)],
@@ -77,22 +77,22 @@ impl Setup {
     /// Three replicas that may crash and do not lie.
     #[must_use]
     pub fn raft() -> Self {
-        Self { protocol: Algorithm::Raft, replicas: 3, ..Self::default() }
+        Self { protocol: Protocol::Raft, replicas: 3, ..Self::default() }
     }
 
     /// The fewest replicas with which this algorithm tolerates one fault.
     #[must_use]
-    pub fn of(protocol: Algorithm) -> Self {
+    pub fn of(protocol: Protocol) -> Self {
         match protocol.engine() {
-            Protocol::Raft => Self { protocol, ..Self::raft() },
-            Protocol::Pbft | Protocol::Tendermint => Self { protocol, ..Self::default() },
+            EngineKind::Raft => Self { protocol, ..Self::raft() },
+            EngineKind::Pbft | EngineKind::Tendermint => Self { protocol, ..Self::default() },
         }
     }
 
     /// Four replicas that propose in turn.
     #[must_use]
     pub fn tendermint() -> Self {
-        Self { protocol: Algorithm::Tendermint, ..Self::default() }
+        Self { protocol: Protocol::Tendermint, ..Self::default() }
     }
 
     /// The same cluster without consents, which stays at version 1.

@@ -8,7 +8,7 @@ use std::thread;
 use std::time::Duration;
 
 /// The directory of the page's files.
-pub const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../client/src/cli/view/page");
+pub const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../client/src/cli/console/page");
 
 /// Time between two pictures of the cluster that the page is sent; `conclave view` waits longer.
 const PAUSE: Duration = Duration::from_millis(100);

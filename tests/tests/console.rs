@@ -4,7 +4,7 @@ mod applications;
 mod calls;
 mod ledger;
 
-use conclave_protocol::protocols::Algorithm;
+use conclave_protocol::protocols::Protocol;
 use conclave_tests::browser::Browser;
 use conclave_tests::cluster::{Cluster, Setup};
 use conclave_tests::page::Page;
@@ -210,9 +210,9 @@ fn raft_draws_its_own_messages_and_proves_nothing() {
 #[test]
 fn the_relatives_of_raft_draw_their_own_leader_changes() {
     for (algorithm, message) in [
-        (Algorithm::Paxos, "promise"),
-        (Algorithm::Vsr, "do-view-change"),
-        (Algorithm::Zab, "ack-epoch"),
+        (Protocol::Paxos, "promise"),
+        (Protocol::Vsr, "do-view-change"),
+        (Protocol::Zab, "ack-epoch"),
     ] {
         let Some(browser) = Browser::start(1280, 720) else { return };
         let mut cluster = Cluster::start_with(&Setup::of(algorithm));

@@ -1,6 +1,6 @@
 //! `conclave doctor` on clusters that have one fault after the other.
 
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use conclave_tests::cluster::Cluster;
 use conclave_tests::machine::{Machine, NO_SMALL_DISKS, has_small_disks};
 use conclave_tests::node::Node;
@@ -107,7 +107,7 @@ fn a_replica_that_only_some_reach_is_named() {
 
 #[test]
 fn nothing_can_be_written_with_one_replica_dead_and_another_cut_off() {
-    for (protocol, replicas) in [(Protocol::Pbft, 4), (Protocol::Raft, 3)] {
+    for (protocol, replicas) in [(EngineKind::Pbft, 4), (EngineKind::Raft, 3)] {
         let mut cluster = Cluster::generate(&Setup { replicas, ..Setup::of(protocol.into()) });
         let proxies = proxy::before(&cluster);
         cluster.start_all();

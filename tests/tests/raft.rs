@@ -2,7 +2,7 @@
 
 use crate::hand_overs::HANDED_OVER;
 use conclave_node::storage::Kind;
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use conclave_tests::node::Node;
 use conclave_tests::{Cluster, Setup, Workload, audit, wait};
 use serde_json::Value;
@@ -234,7 +234,7 @@ fn clusters_of_one_and_of_two_replicas_keep_their_writes_over_a_restart() {
 fn a_replica_catches_up_on_entries_that_the_leader_has_truncated() {
     let mut cluster =
         Cluster::start_with(&Setup::raft().limit("checkpoint_interval", 8).limit("window", 16));
-    assert_eq!(cluster.nodes.len(), 3, "the default size of a cluster with {}", Protocol::Raft);
+    assert_eq!(cluster.nodes.len(), 3, "the default size of a cluster with {}", EngineKind::Raft);
     let load = Workload::start(cluster.client_home(0), "load", 4);
     load.wait_for_more(20);
     let down = (cluster.primary() + 1) % 3;

@@ -3,7 +3,7 @@
 //! Other tests run at the same time, so these do not limit how much throughput an attack may cost. They check that
 //! writes go on, that none is lost, and that histories are linearizable.
 
-use conclave_protocol::protocols::Algorithm;
+use conclave_protocol::protocols::Protocol;
 use conclave_tests::siege::{self, Flood, Order, Report, Station};
 use conclave_tests::traitor::Attack;
 use conclave_tests::{binaries, command, history, linearizable, skipped};
@@ -55,7 +55,7 @@ fn no_write_is_lost_while_replicas_are_paused() {
 
 #[test]
 fn no_write_is_lost_over_links_that_delay_lose_reorder_and_are_cut() {
-    for protocol in [Algorithm::Pbft, Algorithm::Raft] {
+    for protocol in [Protocol::Pbft, Protocol::Raft] {
         let order = Order { protocol, time: SECOND, ..Order::default() };
         shown(&siege::network(&order, SECOND));
     }
@@ -63,7 +63,7 @@ fn no_write_is_lost_over_links_that_delay_lose_reorder_and_are_cut() {
 
 #[test]
 fn the_history_stays_linearizable_while_members_change_under_kills() {
-    for protocol in [Algorithm::Pbft, Algorithm::Raft] {
+    for protocol in [Protocol::Pbft, Protocol::Raft] {
         shown(&siege::members(&Order { protocol, writers: 2, ..Order::default() }));
     }
 }
@@ -103,7 +103,7 @@ fn a_primary_that_turns_traitor_is_replaced() {
 }
 
 fn tendermint() -> Order {
-    Order { protocol: Algorithm::Tendermint, ..Order::default() }
+    Order { protocol: Protocol::Tendermint, ..Order::default() }
 }
 
 #[test]
@@ -123,25 +123,22 @@ fn a_tendermint_proposer_that_turns_traitor_stops_nobody() {
 
 #[test]
 fn paxos_stays_linearizable_while_its_leaders_are_killed() {
-    shown(&siege::leaders(
-        &Order { protocol: Algorithm::Paxos, writers: 4, ..Order::default() },
-        3,
-    ));
+    shown(&siege::leaders(&Order { protocol: Protocol::Paxos, writers: 4, ..Order::default() }, 3));
 }
 
 #[test]
 fn vsr_stays_linearizable_while_its_leaders_are_killed() {
-    shown(&siege::leaders(&Order { protocol: Algorithm::Vsr, writers: 4, ..Order::default() }, 3));
+    shown(&siege::leaders(&Order { protocol: Protocol::Vsr, writers: 4, ..Order::default() }, 3));
 }
 
 #[test]
 fn zab_stays_linearizable_while_its_leaders_are_killed() {
-    shown(&siege::leaders(&Order { protocol: Algorithm::Zab, writers: 4, ..Order::default() }, 3));
+    shown(&siege::leaders(&Order { protocol: Protocol::Zab, writers: 4, ..Order::default() }, 3));
 }
 
 #[test]
 fn the_relatives_of_raft_survive_bad_links_blackouts_and_changes_of_members() {
-    for protocol in [Algorithm::Paxos, Algorithm::Vsr, Algorithm::Zab] {
+    for protocol in [Protocol::Paxos, Protocol::Vsr, Protocol::Zab] {
         let order = Order { protocol, writers: 2, time: SECOND, ..Order::default() };
         shown(&siege::network(&order, SECOND));
         shown(&siege::blackouts(&order, 2, SECOND));

@@ -18,8 +18,8 @@ use crate::segment::ProvenSegment;
 use crate::store::{Access, Store};
 use conclave_config::archive::Location;
 use conclave_crypto::Digest;
-use conclave_ledger::clearance::Clearance;
 use conclave_ledger::ledger::LedgerHandle;
+use conclave_ledger::prune_gate::PruneGate;
 use conclave_ledger::storage::Storage;
 use conclave_protocol::frames::client_wire::ArchiveStatus;
 use conclave_protocol::membership::Genesis;
@@ -74,7 +74,7 @@ struct Replica<S> {
     genesis: Arc<Genesis>,
     ledger: LedgerHandle<S>,
     schedule: Schedule,
-    clearance: Arc<Clearance>,
+    clearance: Arc<PruneGate>,
     status: SharedStatus,
     flushing: Arc<Flushing>,
 }
@@ -110,7 +110,7 @@ impl<S: Storage> Archiver<S> {
         genesis: Arc<Genesis>,
         ledger: LedgerHandle<S>,
         schedule: Schedule,
-        (clearance, status): (Arc<Clearance>, SharedStatus),
+        (clearance, status): (Arc<PruneGate>, SharedStatus),
     ) -> Self {
         status.lock().interval_ms =
             u64::try_from(schedule.interval.as_millis()).unwrap_or(u64::MAX);

@@ -2,7 +2,7 @@
 
 use clap::{Args, ValueEnum, value_parser};
 use conclave_client::cli::for_demo::{CURVE_CLIENTS, Keys, KeysOrder, Loops};
-use conclave_protocol::protocols::Algorithm;
+use conclave_protocol::protocols::Protocol;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::time::Duration;
@@ -110,11 +110,11 @@ impl System {
     }
 
     /// `None` if it is not Conclave.
-    pub(super) fn protocol(self) -> Option<Algorithm> {
+    pub(super) fn protocol(self) -> Option<Protocol> {
         match self {
-            Self::Pbft => Some(Algorithm::Pbft),
-            Self::Tendermint => Some(Algorithm::Tendermint),
-            Self::Raft => Some(Algorithm::Raft),
+            Self::Pbft => Some(Protocol::Pbft),
+            Self::Tendermint => Some(Protocol::Tendermint),
+            Self::Raft => Some(Protocol::Raft),
             Self::Etcd | Self::Comet | Self::CometDefaults => None,
         }
     }

@@ -6,7 +6,7 @@ use conclave_crypto::signature::Signature;
 use conclave_protocol::frames::browse_wire::{Entry, Query, Reply};
 use conclave_protocol::membership::{Member, Membership};
 use conclave_protocol::message::{BlockHeader, SignedRequest};
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use conclave_protocol::types::{RequestPosition, Sequence};
 use std::collections::BTreeSet;
 
@@ -163,7 +163,7 @@ impl Browser {
 
     /// Checks a commit certificate with the members of the block's epoch.
     fn signers(&self, header: &BlockHeader, certificate: &[u8]) -> Result<Vec<Signer>, NoReply> {
-        let protocol = Protocol::of(self.client.genesis());
+        let protocol = EngineKind::of(self.client.genesis());
         let Some(members) = self.core.members_at(header) else {
             return Ok(Vec::new());
         };

@@ -3,7 +3,7 @@
 
 use clap::{Args, Parser};
 use conclave_config::ExitCode;
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use conclave_protocol::quorum::Faults;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -27,7 +27,7 @@ tolerated. Takes about a minute, uses a directory of its own, and leaves nothing
 pub struct Demo {
     /// How the replicas of the story agree: pbft or tendermint
     #[arg(long, value_name = "NAME", default_value_t, value_parser = protocol_that_tolerates_lies)]
-    pub protocol: Protocol,
+    pub protocol: EngineKind,
     /// Imports only part of the data
     #[arg(long)]
     pub fast: bool,
@@ -75,7 +75,7 @@ impl Demo {
     }
 }
 
-fn protocol_that_tolerates_lies(name: &str) -> Result<Protocol, String> {
+fn protocol_that_tolerates_lies(name: &str) -> Result<EngineKind, String> {
     let protocol = conclave_config::protocol::parse(name).map_err(|error| error.to_string())?;
     if !Faults::tolerated_by(protocol.name()).replicas_may_lie() {
         return Err(format!(

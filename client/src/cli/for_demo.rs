@@ -18,14 +18,14 @@ pub use super::cluster::process::{Process, log_to};
 pub use super::cluster::proxy::listen_on;
 pub use super::cluster::writers::Writers;
 pub use super::cluster::{Cluster, Shape};
-pub use super::demo::{Demo, run_program};
-pub use super::proofs::evidence::check as check_evidence;
-pub use super::proofs::receipt::check as check_receipt;
-pub use super::view::Page;
-pub use super::view::demonstration::{
+pub use super::console::Page;
+pub use super::console::demonstration::{
     Act, Ask, Board, Contender, Deceit, Demonstration, Exhibit, Figure, Harm, Outcome, Scene,
     Slide, Step,
 };
+pub use super::demo::{Demo, run_program};
+pub use super::proofs::evidence::check as check_evidence;
+pub use super::proofs::receipt::check as check_receipt;
 
 use conclave_client_lib::Client;
 use std::path::PathBuf;

@@ -18,6 +18,7 @@ mod application;
 pub mod bench;
 mod cluster;
 mod common;
+mod console;
 mod coordination;
 mod copies;
 mod demo;
@@ -39,7 +40,6 @@ mod past;
 mod project;
 mod proofs;
 mod setup;
-mod view;
 
 pub use cluster::proxy;
 pub use coordination::job::watchdog::enable_watchdog;
@@ -52,6 +52,7 @@ use conclave_config::program::command_line::{
 };
 use conclave_config::program::terminal::for_terminal;
 use conclave_protocol::applications::Kind;
+use console::View;
 use std::ffi::OsString;
 use std::io::Write as _;
 
@@ -121,7 +122,7 @@ enum Command {
     /// Says in one sentence what is wrong with the cluster, and what to do
     Doctor(health::doctor::Doctor),
     /// Shows the cluster at work on a page in your browser
-    View(view::View),
+    View(View),
     /// Lists the replicas of the genesis or of the running cluster, and saves or loads a members file
     Members(governance::members::Members),
     /// Lists the organizations with their prefixes and quotas

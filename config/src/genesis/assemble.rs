@@ -13,7 +13,7 @@ use crate::parse::name;
 use conclave_protocol::governance::FirstKeys;
 use conclave_protocol::limits;
 use conclave_protocol::membership::{Genesis, Limits, Membership};
-use conclave_protocol::protocols::Algorithm;
+use conclave_protocol::protocols::Protocol;
 use conclave_protocol::types::{Epoch, ReplicaId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -26,7 +26,7 @@ pub struct AssembleOptions {
     /// The cluster's name.
     pub name: String,
     /// How the replicas agree.
-    pub protocol: Algorithm,
+    pub protocol: Protocol,
     /// The limits.
     pub limits: Limits,
     /// The join file of each replica.

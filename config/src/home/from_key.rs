@@ -13,7 +13,7 @@ use crate::files::{HomePaths, create_directory, replace_file};
 use crate::genesis;
 use conclave_crypto::{PublicKey, SecretKey};
 use conclave_protocol::membership::{Genesis, Member};
-use conclave_protocol::protocols::Algorithm;
+use conclave_protocol::protocols::Protocol;
 use conclave_protocol::version::{ClusterVersion, LeftBehind};
 use std::path::Path;
 
@@ -47,7 +47,7 @@ pub fn restore_for_adoption(
 fn restore_if(
     options: &InitOptions,
     members: Option<&Path>,
-    check: fn(&Path, &Member, Algorithm) -> Result<(), ConfigError>,
+    check: fn(&Path, &Member, Protocol) -> Result<(), ConfigError>,
 ) -> Result<Member, ConfigError> {
     let (home, genesis) = (&options.home, genesis::load(&options.genesis)?);
     let members = match members {
@@ -61,7 +61,7 @@ fn restore_if(
         ConfigError::Invalid { path: options.key.clone(), line: None, message }
     })?;
     super::client_home::refuse_home(home)?;
-    check(home, &member, Algorithm::of(&genesis))?;
+    check(home, &member, Protocol::of(&genesis))?;
     let place = HomePaths {
         genesis: reference(&options.genesis, home)?,
         key: reference(&options.key, home)?,
@@ -109,11 +109,7 @@ fn entry_of(
     })
 }
 
-fn require_restorable(
-    home: &Path,
-    member: &Member,
-    protocol: Algorithm,
-) -> Result<(), ConfigError> {
+fn require_restorable(home: &Path, member: &Member, protocol: Protocol) -> Result<(), ConfigError> {
     if protocol.engine().rejoins() || home.join("data/journal").exists() {
         return Ok(());
     }

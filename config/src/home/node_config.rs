@@ -42,7 +42,7 @@ use crate::parse::nearest::nearest;
 use conclave_crypto::{Digest, PublicKey, SecretKey};
 use conclave_protocol::limits::REPLICAS_MAX;
 use conclave_protocol::membership::{Genesis, Member};
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use conclave_protocol::retention::Retention;
 use conclave_protocol::types::ReplicaId;
 use std::net::{Ipv6Addr, SocketAddr};
@@ -247,7 +247,7 @@ pub struct NodeHome {
     /// The cluster id.
     pub cluster: Digest,
     /// The protocol that the genesis names.
-    pub protocol: Protocol,
+    pub protocol: EngineKind,
     /// The newest entry of this replica for which the home has a key: that of the members file, of the replica's own
     /// join file, or of the genesis.
     pub member: Member,
@@ -295,7 +295,7 @@ impl NodeHome {
         Ok(Self {
             listen_address: listening(config.listen_address, &member.address)?,
             client_listen_address: listening(config.client_listen_address, &member.client_address)?,
-            protocol: Protocol::of(&genesis),
+            protocol: EngineKind::of(&genesis),
             config,
             genesis,
             cluster,

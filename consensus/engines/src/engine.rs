@@ -3,10 +3,10 @@
 //! An engine is a deterministic state machine. It is told what happened ([`Input`]) and answers with what must be done
 //! ([`Effect`]), in order. The order of the effects also says what must be durable first: a Send, Commit or Stable
 //! waits for every Persist before it and for none after it, unless it names the Persists that it waits for ([`After`]).
-//! Only [`crate::replica`] enforces that. An engine never waits for the result of an effect: the result of slow work
+//! Only [`crate::durability_gate`] enforces that. An engine never waits for the result of an effect: the result of slow work
 //! arrives as a later input. An engine has no clock and learns the time from [`Input::Tick`].
 
-use crate::verifier::Verifier;
+use crate::request_verifier::RequestVerifier;
 use conclave_protocol::decision::{Checkpointed, Committed};
 use conclave_protocol::engine_status::{EngineStatus, ReplicaRole, Suspicion};
 use conclave_protocol::evidence::Evidence;
@@ -285,7 +285,7 @@ pub struct ViewStep {
     pub view: u64,
 }
 
-/// The Persists that a Send or a Commit waits for. Only [`crate::replica`] acts on it.
+/// The Persists that a Send or a Commit waits for. Only [`crate::durability_gate`] acts on it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum After {
     /// Every Persist that was emitted before it.
@@ -375,7 +375,7 @@ pub struct DecodeContext<P> {
     /// Largest batch and request, bytes and count.
     pub limits: Arc<conclave_protocol::membership::Limits>,
     /// Decompressed keys and remembered verified signatures, shared by all decoders.
-    pub verifier: Arc<Verifier>,
+    pub verifier: Arc<RequestVerifier>,
     /// The keys whose requests are ordered. Forwarded requests of others are refused.
     pub clients: Arc<BTreeSet<ClientId>>,
     /// Clients whose queue here is full: their requests are refused before their signatures are checked.

@@ -7,11 +7,11 @@
 //! | all engines share | for |
 //! |---|---|
 //! | [`requests`] | the queues of clients' requests |
-//! | [`verifier`] | the signatures of clients |
+//! | [`verifier`](self::request_verifier) | the signatures of clients |
 //! | [`links`], `downlink` | their connections, and telling a slow transfer from silence |
 //! | `successors` | when a leader yields, and to whom |
 //! | `checkpoint_lag`, `marks` | slowing down when checkpoints fall behind, and when to ask for one |
-//! | [`installation`] | when an engine that is far behind asks for a state |
+//! | [`installation`](self::state_transfer_policy) | when an engine that is far behind asks for a state |
 //! | [`journaled`] | what the journals of stopped replicas hold beyond a ledger |
 //! | [`lost_journals`] | the order to continue after too many journals were lost |
 //!
@@ -25,17 +25,17 @@ pub mod byzantine;
 mod checked_bundles;
 mod checkpoint_lag;
 mod downlink;
+pub mod durability_gate;
+pub(crate) mod early_checkpoints;
 pub mod engine;
-pub mod installation;
 pub mod journaled;
 pub mod links;
 pub mod lost_journals;
-pub(crate) mod marks;
 pub mod pbft;
 pub mod raft;
-pub mod replica;
+pub mod request_verifier;
 pub mod requests;
 mod round_trips;
+pub mod state_transfer_policy;
 mod successors;
 pub mod tendermint;
-pub mod verifier;

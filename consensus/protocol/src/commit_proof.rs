@@ -3,7 +3,7 @@
 use super::decision::Committed;
 use super::membership::Membership;
 use super::message::BlockHeader;
-use super::protocols::Protocol;
+use super::protocols::EngineKind;
 use super::types::{ReplicaId, Term};
 use super::wire;
 use crate::statements::certificate::{CommitCertificate, verify_commit_certificate};
@@ -11,7 +11,7 @@ use conclave_crypto::Signature;
 use conclave_crypto::digest::Digest;
 use serde::{Deserialize, Serialize};
 
-impl Protocol {
+impl EngineKind {
     /// Checks the proof that these members decided the batch of a block, and returns the signatures in it. There are
     /// none where replicas sign nothing.
     ///
@@ -78,12 +78,12 @@ pub enum CommitCertificateText {
 impl CommitCertificateText {
     /// Reads a certificate as the ledger keeps it; `None` if the bytes are no certificate of this protocol.
     #[must_use]
-    pub fn decode(protocol: Protocol, bytes: &[u8]) -> Option<Self> {
+    pub fn decode(protocol: EngineKind, bytes: &[u8]) -> Option<Self> {
         match protocol {
-            Protocol::Pbft | Protocol::Tendermint => {
+            EngineKind::Pbft | EngineKind::Tendermint => {
                 wire::decode(bytes, wire::CONTROL_BYTES_MAX).map(Self::Commits).ok()
             }
-            Protocol::Raft => verify_proof(bytes).map(|term| Self::Entry { term }).ok(),
+            EngineKind::Raft => verify_proof(bytes).map(|term| Self::Entry { term }).ok(),
         }
     }
 

@@ -25,7 +25,6 @@
 #![warn(missing_docs)]
 #![cfg_attr(target_arch = "wasm32", allow(dead_code, reason = "a browser only verifies"))]
 
-pub mod account;
 pub mod allowance;
 pub mod anchors;
 pub mod applications;

@@ -6,16 +6,16 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::ops::RangeInclusive;
 
-/// The protocol that a genesis names. Paxos, VSR and ZAB have the journal and the proofs of Raft, so their [`Protocol`] is
+/// The protocol that a genesis names. Paxos, VSR and ZAB have the journal and the proofs of Raft, so their [`EngineKind`] is
 /// Raft.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Algorithm {
-    /// [`Protocol::Pbft`].
+pub enum Protocol {
+    /// [`EngineKind::Pbft`].
     #[default]
     Pbft,
-    /// [`Protocol::Tendermint`].
+    /// [`EngineKind::Tendermint`].
     Tendermint,
-    /// [`Protocol::Raft`].
+    /// [`EngineKind::Raft`].
     Raft,
     /// Paxos (Lamport, 1998), for prefixes of a log.
     Paxos,
@@ -25,7 +25,7 @@ pub enum Algorithm {
     Zab,
 }
 
-impl Algorithm {
+impl Protocol {
     /// All of them.
     pub const ALL: &[Self] =
         &[Self::Pbft, Self::Tendermint, Self::Raft, Self::Paxos, Self::Vsr, Self::Zab];
@@ -44,11 +44,11 @@ impl Algorithm {
 
     /// The protocol whose engine it runs, and whose journal and proofs it has.
     #[must_use]
-    pub const fn engine(self) -> Protocol {
+    pub const fn engine(self) -> EngineKind {
         match self {
-            Self::Pbft => Protocol::Pbft,
-            Self::Tendermint => Protocol::Tendermint,
-            Self::Raft | Self::Paxos | Self::Vsr | Self::Zab => Protocol::Raft,
+            Self::Pbft => EngineKind::Pbft,
+            Self::Tendermint => EngineKind::Tendermint,
+            Self::Raft | Self::Paxos | Self::Vsr | Self::Zab => EngineKind::Raft,
         }
     }
 
@@ -83,25 +83,25 @@ impl Algorithm {
     }
 }
 
-impl From<Protocol> for Algorithm {
-    fn from(protocol: Protocol) -> Self {
+impl From<EngineKind> for Protocol {
+    fn from(protocol: EngineKind) -> Self {
         match protocol {
-            Protocol::Pbft => Self::Pbft,
-            Protocol::Tendermint => Self::Tendermint,
-            Protocol::Raft => Self::Raft,
+            EngineKind::Pbft => Self::Pbft,
+            EngineKind::Tendermint => Self::Tendermint,
+            EngineKind::Raft => Self::Raft,
         }
     }
 }
 
-impl fmt::Display for Algorithm {
+impl fmt::Display for Protocol {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())
     }
 }
 
-/// The protocol whose journal and proofs a cluster has. [`Algorithm`] also tells Raft's relatives apart.
+/// The protocol whose journal and proofs a cluster has. [`Protocol`] also tells Raft's relatives apart.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Protocol {
+pub enum EngineKind {
     /// Practical Byzantine Fault Tolerance (OSDI'99): 3f+1 replicas, f of which may lie.
     #[default]
     Pbft,
@@ -111,14 +111,14 @@ pub enum Protocol {
     Tendermint,
 }
 
-impl Protocol {
+impl EngineKind {
     /// All of them.
     pub const ALL: [Self; 3] = [Self::Pbft, Self::Tendermint, Self::Raft];
 
     /// The protocol of a genesis. One that was read from a file names a known protocol; any other counts as the default.
     #[must_use]
     pub fn of(genesis: &Genesis) -> Self {
-        Algorithm::of(genesis).engine()
+        Protocol::of(genesis).engine()
     }
 
     /// Its name in files and on command lines.
@@ -180,7 +180,7 @@ impl Protocol {
     }
 }
 
-impl fmt::Display for Protocol {
+impl fmt::Display for EngineKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())
     }

@@ -5,7 +5,7 @@
 
 use conclave_crypto::digest::Digest;
 use conclave_crypto::{mistake, reached};
-use conclave_engines::verifier::Verifier;
+use conclave_engines::request_verifier::RequestVerifier;
 use conclave_protocol::decision::Committed;
 use conclave_protocol::message::CheckpointCertificate;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 /// Checks the clients' signatures for an independent replica.
 pub(super) struct Independence {
     /// The engine's, so that no signature is checked twice.
-    pub(super) verifier: Arc<Verifier>,
+    pub(super) verifier: Arc<RequestVerifier>,
     pub(super) cluster: Digest,
 }
 

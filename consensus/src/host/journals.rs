@@ -11,15 +11,15 @@ use conclave_engines::tendermint::message::verify_polka;
 use conclave_protocol::decision::Committed;
 use conclave_protocol::membership::Membership;
 use conclave_protocol::message::LedgerTip;
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use conclave_protocol::statements::prepared::verify_prepared_certificate;
 
 /// The records with which the journal of a new replica starts. They say that it has not voted before.
 #[must_use]
-pub fn initial_records(protocol: Protocol) -> Vec<Record> {
+pub fn initial_records(protocol: EngineKind) -> Vec<Record> {
     match protocol {
-        Protocol::Pbft | Protocol::Tendermint => byzantine::initial_records(),
-        Protocol::Raft => Raft::initial_records(),
+        EngineKind::Pbft | EngineKind::Tendermint => byzantine::initial_records(),
+        EngineKind::Raft => Raft::initial_records(),
     }
 }
 
@@ -28,14 +28,14 @@ pub fn initial_records(protocol: Protocol) -> Vec<Record> {
 /// # Errors
 /// Which record is damaged.
 pub fn journaled(
-    protocol: Protocol,
+    protocol: EngineKind,
     records: Vec<(JournalKey, Vec<u8>)>,
     tip: &LedgerTip,
 ) -> Result<Journaled, String> {
     match protocol {
-        Protocol::Pbft => Pbft::journaled(records, tip.height).map_err(|error| error.to_string()),
-        Protocol::Raft => Raft::journaled(records, tip).map_err(|error| error.to_string()),
-        Protocol::Tendermint => {
+        EngineKind::Pbft => Pbft::journaled(records, tip.height).map_err(|error| error.to_string()),
+        EngineKind::Raft => Raft::journaled(records, tip).map_err(|error| error.to_string()),
+        EngineKind::Tendermint => {
             Tendermint::journaled(records, tip.height).map_err(|error| error.to_string())
         }
     }
@@ -46,7 +46,7 @@ pub fn journaled(
 /// # Errors
 /// Why it proves nothing.
 pub fn verify_journaled(
-    protocol: Protocol,
+    protocol: EngineKind,
     cluster: &Digest,
     membership: &Membership,
     journaled: &JournaledBatch,
@@ -54,15 +54,15 @@ pub fn verify_journaled(
     let JournaledBatch { committed, standing } = journaled;
     let Committed { sequence, batch, proof, .. } = committed;
     match (protocol, standing) {
-        (Protocol::Pbft, Standing::Accepted(_)) => {
+        (EngineKind::Pbft, Standing::Accepted(_)) => {
             verify_prepared_certificate(cluster, membership, proof, *sequence, &batch.digest())
                 .map_err(|error| error.to_string())
         }
-        (Protocol::Tendermint, Standing::Accepted(_)) => {
+        (EngineKind::Tendermint, Standing::Accepted(_)) => {
             verify_polka(cluster, membership, proof, *sequence, &batch.digest())
                 .map_err(|error| error.to_string())
         }
-        (Protocol::Pbft | Protocol::Tendermint, Standing::Decided) | (Protocol::Raft, _) => {
+        (EngineKind::Pbft | EngineKind::Tendermint, Standing::Decided) | (EngineKind::Raft, _) => {
             protocol.verify_certificate(cluster, membership, committed)
         }
     }

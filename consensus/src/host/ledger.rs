@@ -10,7 +10,7 @@ use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signed;
 use conclave_crypto::{mistake, reached};
 use conclave_engines::engine::Input;
-use conclave_engines::verifier::Verifier;
+use conclave_engines::request_verifier::RequestVerifier;
 use conclave_ledger::executor::{Executed, Executor};
 use conclave_ledger::ledger::{CheckpointJob, FillError, Lookup, StateAt, StoredBlock};
 use conclave_ledger::own_snapshot::OwnSnapshot;
@@ -216,7 +216,7 @@ impl<S: Storage, M: StateMachine, C> LedgerHost<S, M, C> {
 
     /// Makes this an independent replica. It checks each request with the engine's `verifier` before it executes it, takes no
     /// state from its peers, and halts where a stable checkpoint differs from its own.
-    pub fn make_independent(&mut self, verifier: Arc<Verifier>, cluster: Digest) {
+    pub fn make_independent(&mut self, verifier: Arc<RequestVerifier>, cluster: Digest) {
         self.independence = Some(Independence { verifier, cluster });
     }
 

@@ -12,10 +12,10 @@
 mod tests;
 
 use conclave_crypto::{mistake, reached, simulation};
-use conclave_ledger::clearance::Clearance;
 use conclave_ledger::ledger::{self, LedgerHandle, StateAt};
 use conclave_ledger::own_snapshot::OwnSnapshot;
 use conclave_ledger::own_snapshot::saving::{Saving, SavingStep};
+use conclave_ledger::prune_gate::PruneGate;
 use conclave_ledger::registry;
 use conclave_ledger::storage::Storage;
 use conclave_protocol::retention::Retention;
@@ -88,7 +88,7 @@ pub(super) struct Pruner<S> {
     /// `None` if all blocks are kept.
     pub(super) retention: Option<Retention>,
     /// `None` if the replica has no archive.
-    pub(super) clearance: Option<Arc<Clearance>>,
+    pub(super) clearance: Option<Arc<PruneGate>>,
     saving: Option<Saving>,
     /// The last block that was weighed, and the size of the blocks from the snapshot up to it.
     weighed: (Sequence, u64),

@@ -11,7 +11,7 @@ use conclave_engines::raft::{self, Adopted, Raft, RaftConfig};
 use conclave_engines::tendermint::Tendermint;
 use conclave_protocol::membership::Genesis;
 use conclave_protocol::message::LedgerTip;
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use conclave_protocol::types::{ReplicaId, Timestamp};
 use std::sync::Arc;
 
@@ -40,7 +40,7 @@ pub fn adopt(
 /// # Errors
 /// A sentence that says why not.
 pub fn check_journal(
-    protocol: Protocol,
+    protocol: EngineKind,
     genesis: &Genesis,
     replica: ReplicaId,
     records: Option<&[(JournalKey, Vec<u8>)]>,
@@ -68,7 +68,7 @@ pub fn check_journal(
 /// # Errors
 /// A sentence that says why it does not.
 pub fn check_start(
-    protocol: Protocol,
+    protocol: EngineKind,
     genesis: &Genesis,
     id: ReplicaId,
     records: Vec<(JournalKey, Vec<u8>)>,
@@ -76,11 +76,11 @@ pub fn check_start(
 ) -> Result<(), String> {
     let (genesis, seed, now) = (Arc::new(genesis.clone()), 0, Timestamp(0));
     match protocol {
-        Protocol::Pbft | Protocol::Tendermint => {
+        EngineKind::Pbft | EngineKind::Tendermint => {
             // This engine sends nothing, so any key will do.
             let key = Arc::new(SecretKey::from_seed([0; 32]));
             let config = EngineConfig { id, key, genesis, seed };
-            let error = if protocol == Protocol::Tendermint {
+            let error = if protocol == EngineKind::Tendermint {
                 Tendermint::recover(config, records, tip, now).err()
             } else {
                 Pbft::recover(config, records, tip, now).err()
@@ -95,14 +95,17 @@ pub fn check_start(
             }
             Ok(())
         }
-        Protocol::Raft => match Raft::recover(RaftConfig { id, genesis, seed }, records, &tip, now)
-        {
-            Ok(_) => Ok(()),
-            Err(raft::RecoverError::LedgerLost { journal, ledger }) => Err(format!(
-                "the snapshot ends at block {ledger}, the journal begins above {journal}, and no other replica has what \
+        EngineKind::Raft => {
+            match Raft::recover(RaftConfig { id, genesis, seed }, records, &tip, now) {
+                Ok(_) => Ok(()),
+                Err(raft::RecoverError::LedgerLost { journal, ledger }) => Err(format!(
+                    "the snapshot ends at block {ledger}, the journal begins above {journal}, and no other replica has what \
                  lies between; use a newer snapshot, or `conclave-node snapshot export` for a new cluster"
-            )),
-            Err(error) => Err(format!("the replica could not start with this snapshot: {error}")),
-        },
+                )),
+                Err(error) => {
+                    Err(format!("the replica could not start with this snapshot: {error}"))
+                }
+            }
+        }
     }
 }

@@ -12,8 +12,8 @@ use super::filling::{CertificateCheck, Filled, Filling};
 use super::pruning::{Pruner, Pruning, Served, SnapshotOutcome, state_bytes};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::reached;
-use conclave_ledger::clearance::Clearance;
 use conclave_ledger::ledger::{LedgerHandle, StateAt};
+use conclave_ledger::prune_gate::PruneGate;
 use conclave_ledger::staging::FetchNumber;
 use conclave_ledger::state_sync::proven_epochs::ProvenEpochs;
 use conclave_ledger::state_sync::{
@@ -183,7 +183,7 @@ impl<S: Storage> TransferHost<S> {
 
     /// Lets this replica prune only what its archive has cleared, if it has one.
     #[must_use]
-    pub fn with_clearance(mut self, clearance: Option<Arc<Clearance>>) -> Self {
+    pub fn with_clearance(mut self, clearance: Option<Arc<PruneGate>>) -> Self {
         self.pruner.clearance = clearance;
         self
     }

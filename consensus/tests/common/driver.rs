@@ -1,8 +1,8 @@
 //! Every harness gives its [`ReplicaHost`] a queue of inputs and a journal in memory.
 
 use conclave_consensus::host::{ReplicaEvent, ReplicaHost, ReplicaOutput};
+use conclave_engines::durability_gate::{DurabilityGate, JournalWrite, Step, WriteNumber};
 use conclave_engines::engine::{Effect, Engine, Input, JournalKey, Record};
-use conclave_engines::replica::{DurabilityGate, JournalWrite, Step, WriteNumber};
 use conclave_protocol::types::{Sequence, Timestamp};
 use rand::RngExt;
 use rand::rngs::StdRng;

@@ -4,7 +4,7 @@ use super::lone::{Lone, append, appended, at, entry, heartbeat};
 use conclave_crypto::digest::Digest;
 use conclave_engines::engine::Engine;
 use conclave_engines::raft::message::Message;
-use conclave_engines::verifier::Verifier;
+use conclave_engines::request_verifier::RequestVerifier;
 use conclave_protocol::message::SignedRequest;
 use conclave_protocol::types::{Sequence, Term};
 
@@ -207,7 +207,10 @@ fn requests_need_no_signature() {
     let unsigned = SignedRequest::from_parts(request.bytes().to_vec(), unsigned).unwrap();
     let verifier = Lone::new(3).replica.engine().decode_context().verifier;
     assert_eq!(verifier.verify_each(&[&unsigned, &unsigned], &cluster), [true, true]);
-    assert!(Verifier::default().verify(&unsigned, &cluster).is_err(), "PBFT needs a signature");
+    assert!(
+        RequestVerifier::default().verify(&unsigned, &cluster).is_err(),
+        "PBFT needs a signature"
+    );
 }
 
 #[test]

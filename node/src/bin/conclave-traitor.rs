@@ -10,7 +10,7 @@ use conclave_engines::pbft::Pbft;
 use conclave_engines::tendermint::Tendermint;
 use conclave_node::server::{self, EngineStart, Shutdown};
 use conclave_node::traitor::{Attack, Treason, alter_block, lone_leader, start_around};
-use conclave_protocol::protocols::{Algorithm, Protocol};
+use conclave_protocol::protocols::{EngineKind, Protocol};
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -96,14 +96,14 @@ fn start(directory: &Path, until_eof: bool, treason: Treason) -> Result<(), Stri
     let home = NodeHome::load(directory).map_err(|error| error.to_string())?;
     tracing_subscriber::fmt().with_writer(std::io::stderr).with_ansi(false).init();
     match home.protocol {
-        Protocol::Pbft => run(directory, home, until_eof, start_around::<Pbft>(treason)),
-        Protocol::Tendermint => {
+        EngineKind::Pbft => run(directory, home, until_eof, start_around::<Pbft>(treason)),
+        EngineKind::Tendermint => {
             run(directory, home, until_eof, start_around::<Tendermint>(treason))
         }
-        Protocol::Raft if Algorithm::of(&home.genesis) != Algorithm::Raft => {
+        EngineKind::Raft if Protocol::of(&home.genesis) != Protocol::Raft => {
             Err(format!("there is no liar for {}; use a cluster of raft", home.genesis.protocol))
         }
-        Protocol::Raft => run(directory, home, until_eof, lone_leader::start()),
+        EngineKind::Raft => run(directory, home, until_eof, lone_leader::start()),
     }
 }
 

@@ -11,7 +11,7 @@ use conclave_config::{ExitCode, shell_word};
 use conclave_crypto::SecretKey;
 use conclave_protocol::join::Join;
 use conclave_protocol::membership::{Genesis, Member};
-use conclave_protocol::protocols::Algorithm;
+use conclave_protocol::protocols::Protocol;
 use conclave_protocol::version::ClusterVersion;
 use std::io::Write;
 use std::net::SocketAddr;
@@ -88,7 +88,7 @@ struct FoundingArgs {
     name: Option<String>,
     /// With --founders: how the replicas agree.
     #[arg(long, default_value_t, value_name = "NAME", requires = "founders", value_parser = conclave_config::protocol::parse)]
-    protocol: Algorithm,
+    protocol: Protocol,
     /// With --founders: set a limit; repeat it for several.
     #[arg(long, value_name = "NAME=VALUE", requires = "founders")]
     limit: Vec<String>,
@@ -108,7 +108,7 @@ impl FoundingArgs {
 /// Refuses a new journal, which has no votes, to a replica that may have voted before, if its protocol does not let it
 /// rejoin: nobody could tell it what it voted for.
 fn refuse_to_return(options: &InitOptions, genesis: &Genesis) -> Result<(), CommandError> {
-    let protocol = Algorithm::of(genesis);
+    let protocol = Protocol::of(genesis);
     if protocol.engine().rejoins() {
         return Ok(());
     }

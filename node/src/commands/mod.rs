@@ -35,7 +35,7 @@ use conclave_config::{ConfigError, ExitCode, key_exit_code};
 use conclave_consensus::host::journals;
 use conclave_crypto::KeyError;
 use conclave_protocol::membership::Genesis;
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use conclave_protocol::version::ClusterVersion;
 use std::fs::File;
 use std::io::{self, ErrorKind, IsTerminal as _, Write as _};
@@ -155,7 +155,7 @@ pub(crate) fn open_exit_code(error: &OpenError) -> ExitCode {
 fn create_journal(replica: &NewReplica<'_>) -> Result<(), CommandError> {
     let path = Kind::Journal.directory(replica.data);
     let resources = SharedResources::default();
-    let records = journals::initial_records(Protocol::of(replica.genesis));
+    let records = journals::initial_records(EngineKind::of(replica.genesis));
     Journal::create(&path, &replica.cluster, &resources, Layout::Stamped, 0, &records)?;
     Ok(())
 }

@@ -6,7 +6,7 @@ use conclave_config::testnet::volumes::{self, Founded};
 use conclave_config::testnet::{BASE_PORT, TestnetOptions, testnet};
 use conclave_config::{Address, AddressError, shell_word};
 use conclave_protocol::membership::Limits;
-use conclave_protocol::protocols::Algorithm;
+use conclave_protocol::protocols::Protocol;
 use conclave_protocol::version::ClusterVersion;
 use std::io::Write as _;
 use std::path::PathBuf;
@@ -25,7 +25,7 @@ pub struct TestnetArgs {
     organizations: Vec<String>,
     /// How the replicas agree: pbft, tendermint, raft, paxos, vsr or zab.
     #[arg(long, default_value_t, value_name = "NAME", value_parser = conclave_config::protocol::parse)]
-    protocol: Algorithm,
+    protocol: Protocol,
     /// Port of replica 0; replica i has this + 10·i, clients the next one, HTTP the one after.
     #[arg(long, default_value_t = BASE_PORT, value_name = "PORT")]
     base_port: u16,

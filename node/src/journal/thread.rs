@@ -8,7 +8,7 @@
 use super::{Journal, JournalDisk};
 use crate::waking::{Waking, Work};
 use conclave_crypto::cpu_time::Purpose;
-use conclave_engines::replica::{JournalWrite, WriteNumber};
+use conclave_engines::durability_gate::{JournalWrite, WriteNumber};
 use conclave_protocol::table::StorageError;
 use conclave_protocol::types::Sequence;
 use prometheus_client::metrics::counter::Counter;

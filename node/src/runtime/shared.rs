@@ -22,7 +22,7 @@ use conclave_protocol::evidence::Accusation;
 use conclave_protocol::frames::client_wire::{
     ACCUSATIONS_MAX, LastSuspicion, NodeStatus, StatusDetails,
 };
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use conclave_protocol::roster::Stage;
 use conclave_protocol::types::{ReplicaId, Sequence};
 use conclave_protocol::version::ClusterVersion;
@@ -44,7 +44,7 @@ pub struct Shared {
     /// Whether it takes no state from its peers.
     pub(crate) is_independent: bool,
     /// The protocol by which the cluster agrees.
-    pub(crate) protocol: Protocol,
+    pub(crate) protocol: EngineKind,
     /// Counters and gauges.
     pub metrics: Arc<Metrics>,
     /// Executed height, without a lock.

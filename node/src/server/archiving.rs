@@ -7,15 +7,15 @@ use crate::storage::{Kind, RocksStorage};
 use conclave_archive::{Access, Archiver, Flush, Schedule};
 use conclave_config::archive::{CREDENTIALS_FILE_NAME, Location};
 use conclave_config::home::node_config::NodeConfig;
-use conclave_ledger::clearance::Clearance;
 use conclave_ledger::ledger::LedgerHandle;
+use conclave_ledger::prune_gate::PruneGate;
 use std::sync::Arc;
 
 /// The archive of a node, through all its runs.
 pub(super) struct Archiving {
     location: Location,
     schedule: Schedule,
-    pub(super) clearance: Arc<Clearance>,
+    pub(super) clearance: Arc<PruneGate>,
 }
 
 impl Archiving {

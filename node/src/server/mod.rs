@@ -35,7 +35,7 @@ use conclave_crypto::keys::{PublicKey, SecretKey};
 use conclave_engines::engine::{Effect, Engine, JournalKey, Record};
 use conclave_protocol::membership::{Genesis, Member};
 use conclave_protocol::message::LedgerTip;
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use conclave_protocol::retention::Retention;
 use conclave_protocol::types::{ReplicaId, Timestamp};
 use conclave_protocol::version::ClusterVersion;
@@ -203,7 +203,7 @@ struct Node {
     member: Member,
     genesis: Arc<Genesis>,
     cluster: Digest,
-    protocol: Protocol,
+    protocol: EngineKind,
     key: Arc<SecretKey>,
     /// The key before the last rotation, if this process ran with it.
     former_key: Option<PublicKey>,

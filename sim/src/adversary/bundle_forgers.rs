@@ -159,7 +159,7 @@ mod tests {
     use super::*;
     use crate::keys;
     use conclave_crypto::simulation::take_verifications;
-    use conclave_engines::verifier::Verifier;
+    use conclave_engines::request_verifier::RequestVerifier;
     use conclave_protocol::message::RequestBody;
     use conclave_protocol::types::{RequestNumber, SessionId};
 
@@ -176,7 +176,7 @@ mod tests {
 
     #[test]
     fn threads_that_share_a_bundle_check_its_signature_once() {
-        let (requests, verifier) = (full_bundle(), Verifier::default());
+        let (requests, verifier) = (full_bundle(), RequestVerifier::default());
         let start = std::sync::Barrier::new(4);
         let check = |part: &[SignedRequest]| {
             start.wait();
@@ -192,7 +192,7 @@ mod tests {
 
     #[test]
     fn no_altered_request_passes_among_genuine_ones_of_a_remembered_bundle() {
-        let (verifier, mut random) = (Verifier::default(), Random::new(1));
+        let (verifier, mut random) = (RequestVerifier::default(), Random::new(1));
         for genuine in &full_bundle() {
             let forged = altered(&mut random, genuine);
             let verdicts = verifier.verify_each(&[genuine, &forged, genuine], &Digest::ZERO);

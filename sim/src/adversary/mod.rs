@@ -88,7 +88,7 @@ pub use hostile::{ClientContext, Hostile, HostileClient};
 pub use traitor::{Adversary, Knowledge, Traitor, TraitorContext, Verdict};
 
 use super::random::Random;
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 
 /// How an attacker is made.
 #[derive(Clone, Copy)]
@@ -162,15 +162,15 @@ pub fn of_tendermint() -> Vec<Attack> {
 /// Every attack.
 #[must_use]
 pub fn all() -> Vec<Attack> {
-    [against(Protocol::Pbft), of_tendermint()].concat()
+    [against(EngineKind::Pbft), of_tendermint()].concat()
 }
 
 /// The attacks that apply to a protocol which tolerates liars.
-pub(crate) fn against(protocol: Protocol) -> Vec<Attack> {
+pub(crate) fn against(protocol: EngineKind) -> Vec<Attack> {
     let mut attacks = [early(), late(), of_members(), of_bundles(), of_coordination()].concat();
     attacks.extend([turn_rejoiner::attack(), repeater::attack()]);
     attacks.extend(slow_link_liars::attacks());
-    if protocol == Protocol::Tendermint {
+    if protocol == EngineKind::Tendermint {
         attacks.retain(|attack| !ON_VIEWS.contains(&attack.name));
         attacks.extend(of_tendermint());
     }

@@ -23,7 +23,7 @@ use conclave_protocol::frames::read_batch::{ReadBatch, Results};
 use conclave_protocol::in_flight::Transmission;
 use conclave_protocol::membership::{Genesis, Membership};
 use conclave_protocol::outcome::State;
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use conclave_protocol::roster::Roster;
 use conclave_protocol::statements::certificate::{Statement, Vote};
 use conclave_protocol::statements::prepared::primary;
@@ -227,7 +227,7 @@ pub struct TraitorContext<'a> {
     /// Its wall clock.
     pub wall: Timestamp,
     /// The cluster's protocol.
-    pub protocol: Protocol,
+    pub protocol: EngineKind,
     /// The cluster's genesis.
     pub genesis: &'a Genesis,
     /// The cluster id.
@@ -278,7 +278,7 @@ impl TraitorContext<'_> {
     /// The frame of this message, or of its counterpart in the cluster's protocol if it has one.
     #[must_use]
     pub fn encode(&self, message: &Message) -> Option<Vec<u8>> {
-        if self.protocol == Protocol::Tendermint {
+        if self.protocol == EngineKind::Tendermint {
             self.to_tendermint(message).as_ref().map(Tendermint::encode)
         } else {
             Some(Pbft::encode(message))
@@ -539,7 +539,8 @@ impl<E: Simulated> Node<E> {
         let message = translation::decode(E::PROTOCOL, bytes);
         let from = ReplicaId(from);
         let sees = self.as_traitor(fabric, |adversaries, context| {
-            if let (Protocol::Tendermint, Some(Message::Prepare(vote))) = (E::PROTOCOL, &message) {
+            if let (EngineKind::Tendermint, Some(Message::Prepare(vote))) = (E::PROTOCOL, &message)
+            {
                 context.prevotes.entry(vote.statement).or_default().insert(from, vote.signature);
             }
             adversaries

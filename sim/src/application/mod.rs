@@ -26,7 +26,7 @@ use crate::plan::{Options, Plan};
 use crate::random::Random;
 use conclave_application::host::Code;
 use conclave_application::{Application, Applications, Json, applications};
-pub use conclave_protocol::protocols::Protocol;
+pub use conclave_protocol::protocols::EngineKind;
 use conclave_protocol::version::ClusterVersion;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -63,7 +63,7 @@ pub struct Workload {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Counterexample {
     /// The protocol of the run.
-    pub protocol: Protocol,
+    pub protocol: EngineKind,
     /// Its seed.
     pub seed: u64,
     /// The property, and how it broke.
@@ -131,7 +131,7 @@ impl Workload {
 
     /// The options of runs with this workload, in which the seed decides everything else.
     #[must_use]
-    pub fn options(&self, protocol: Protocol) -> Options {
+    pub fn options(&self, protocol: EngineKind) -> Options {
         Options { protocol, application: Some(self.clone()), ..Options::default() }
     }
 

@@ -12,7 +12,7 @@ use conclave_crypto::signature::{Signature, Signed};
 use conclave_engines::pbft::message::Message;
 use conclave_protocol::decision::Committed;
 use conclave_protocol::message::{CheckpointCertificate, CheckpointVote};
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use conclave_protocol::statements::certificate::{CommitCertificate, Statement};
 use conclave_protocol::statements::prepared::PreparedCertificate;
 use conclave_protocol::statements::view_change::NewView;
@@ -131,7 +131,7 @@ impl Check for Certificates {
                 Ok(())
             }
             Fact::Stepped { replica, status, .. }
-                if roles.protocol == Protocol::Pbft
+                if roles.protocol == EngineKind::Pbft
                     && status.normal
                     && status.view > 0
                     && roles.is_correct(*replica) =>

@@ -6,7 +6,7 @@
 //! frame or timer of the time before is left.
 
 use crate::plan::Plan;
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 
 /// The property's name.
 pub const NAME: &str = "a healthy cluster keeps its primary";
@@ -49,7 +49,7 @@ impl Stability {
         }
         match (sound, plan.rests) {
             // A cluster with Raft begins with an election.
-            (true, _) if plan.protocol == Protocol::Raft => Self::Later,
+            (true, _) if plan.protocol == EngineKind::Raft => Self::Later,
             (true, _) => Self::Since(0),
             (false, true) => Self::Later,
             (false, false) => Self::Never,

@@ -67,9 +67,9 @@ use conclave_consensus::host::{NewFault, Offence};
 use conclave_crypto::PublicKey;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::Signature;
+use conclave_engines::durability_gate::JournalWrite;
 use conclave_engines::engine::{JournalKey, Reject};
 use conclave_engines::pbft::message::Message as PbftMessage;
-use conclave_engines::replica::JournalWrite;
 use conclave_engines::tendermint::message::Message as TendermintMessage;
 use conclave_ledger::executor::Executed;
 use conclave_ledger::registry::Registry;
@@ -86,7 +86,7 @@ use conclave_protocol::kv::call::LeaseId;
 use conclave_protocol::membership::{Genesis, Membership};
 use conclave_protocol::message::{Batch, BlockHeader, CheckpointCertificate, SignedRequest};
 use conclave_protocol::outcome;
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use conclave_protocol::statements::certificate::Statement;
 use conclave_protocol::statements::prepared::PreparedCertificate;
 use conclave_protocol::table::StorageError;
@@ -284,7 +284,7 @@ pub struct Roles {
     /// The cluster's genesis.
     pub genesis: Arc<Genesis>,
     /// Its protocol.
-    pub protocol: Protocol,
+    pub protocol: EngineKind,
     /// The voters of each epoch.
     pub epochs: Epochs,
     /// The number of replicas, spare ones included.
@@ -316,7 +316,7 @@ impl Roles {
     #[must_use]
     pub fn new(genesis: Arc<Genesis>, traitors: BTreeSet<u16>, clients: u16) -> Self {
         Self {
-            protocol: Protocol::of(&genesis),
+            protocol: EngineKind::of(&genesis),
             epochs: Epochs::new(&genesis),
             replicas: genesis.membership.members.len() as u16,
             genesis,
@@ -531,7 +531,7 @@ impl Checks {
         } else {
             groups.push(Box::new(RaftChecks::default()));
         }
-        if roles.protocol == Protocol::Tendermint {
+        if roles.protocol == EngineKind::Tendermint {
             groups.push(Box::new(TendermintChecks::default()));
         }
         Self { roles, groups, violation: None }

@@ -5,7 +5,7 @@ pub mod kinds;
 pub(crate) mod observed;
 mod variants;
 
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use std::collections::BTreeMap;
 
 /// A named place in the code, which counts how often runs reach it.
@@ -22,11 +22,11 @@ pub struct Mark {
 impl Mark {
     /// The protocol whose runs are expected to reach it. Many marks of PBFT are reached with the others too.
     #[must_use]
-    pub fn protocol(&self) -> Protocol {
+    pub fn protocol(&self) -> EngineKind {
         match self.rule {
-            RAFT | RELATIVES => Protocol::Raft,
-            TENDERMINT => Protocol::Tendermint,
-            _ => Protocol::Pbft,
+            RAFT | RELATIVES => EngineKind::Raft,
+            TENDERMINT => EngineKind::Tendermint,
+            _ => EngineKind::Pbft,
         }
     }
 
@@ -460,7 +460,7 @@ mod tests {
     #[test]
     fn the_list_names_every_mark_of_the_product_and_no_other() {
         let mut found = BTreeSet::new();
-        for part in ["consensus/src", "sim/src"] {
+        for part in ["consensus", "sim/src"] {
             names_below(part, "reached!(\"", &mut found);
         }
         let listed: BTreeSet<String> = MARKS.iter().map(|mark| mark.name.to_owned()).collect();

@@ -17,7 +17,7 @@ use conclave_engines::raft::{self, RaftConfig};
 use conclave_engines::tendermint::{self, Tendermint, proposer};
 use conclave_protocol::membership::Genesis;
 use conclave_protocol::message::LedgerTip;
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use conclave_protocol::statements::prepared::primary;
 use conclave_protocol::types::{ReplicaId, Sequence, Timestamp};
 use std::borrow::Cow;
@@ -87,7 +87,7 @@ impl<'a> AnyMessage<'a> {
 /// An engine that the simulator can run.
 pub trait Simulated: Engine<Message: fmt::Display> + Sized + 'static {
     /// The protocol that the engine implements.
-    const PROTOCOL: Protocol;
+    const PROTOCOL: EngineKind;
 
     /// Starts the engine.
     ///
@@ -111,7 +111,7 @@ pub trait Simulated: Engine<Message: fmt::Display> + Sized + 'static {
 }
 
 impl Simulated for Pbft {
-    const PROTOCOL: Protocol = Protocol::Pbft;
+    const PROTOCOL: EngineKind = EngineKind::Pbft;
 
     fn recover(from: Recovery) -> Recovered<Self> {
         let Recovery { id, key, genesis, seed, records, tip, now } = from;
@@ -142,7 +142,7 @@ impl Simulated for Pbft {
 }
 
 impl Simulated for Tendermint {
-    const PROTOCOL: Protocol = Protocol::Tendermint;
+    const PROTOCOL: EngineKind = EngineKind::Tendermint;
 
     fn recover(from: Recovery) -> Recovered<Self> {
         let Recovery { id, key, genesis, seed, records, tip, now } = from;
@@ -174,7 +174,7 @@ impl Simulated for Tendermint {
 }
 
 impl Simulated for Family {
-    const PROTOCOL: Protocol = Protocol::Raft;
+    const PROTOCOL: EngineKind = EngineKind::Raft;
 
     fn recover(from: Recovery) -> Recovered<Self> {
         let Recovery { id, genesis, seed, records, tip, now, .. } = from;

@@ -9,14 +9,14 @@ use conclave_engines::pbft::message::{self as pbft, PrePrepare};
 use conclave_engines::tendermint::message::{
     Message, OwnVotes, PRECOMMIT, PREVOTE, PROPOSAL, Precommit, Proposal,
 };
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use conclave_protocol::types::Sequence;
 use conclave_protocol::wire;
 use std::sync::Arc;
 
 /// Decodes a peer's frame without verifying anything, and returns its message in the terms of PBFT.
-pub(crate) fn decode(protocol: Protocol, frame: &[u8]) -> Option<pbft::Message> {
-    if protocol == Protocol::Tendermint {
+pub(crate) fn decode(protocol: EngineKind, frame: &[u8]) -> Option<pbft::Message> {
+    if protocol == EngineKind::Tendermint {
         to_pbft(&decode_tendermint(frame)?)
     } else {
         wire::decode(frame, wire::FRAME_BYTES_MAX).ok()

@@ -15,7 +15,7 @@ use conclave_crypto::simulation;
 use conclave_engines::pbft::Pbft;
 use conclave_engines::raft::family::Family;
 use conclave_engines::tendermint::Tendermint;
-use conclave_protocol::protocols::{Protocol, Relative};
+use conclave_protocol::protocols::{EngineKind, Relative};
 
 /// The events during which the power fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,7 +50,7 @@ pub type Place = u16;
 #[derive(Clone, Copy, Debug)]
 pub struct CrashPoints {
     /// The protocol by which the replicas agree.
-    pub protocol: Protocol,
+    pub protocol: EngineKind,
     /// The relative of Raft that they run, if that is their protocol.
     pub relative: Option<Relative>,
     /// The number of replicas.
@@ -68,9 +68,9 @@ impl CrashPoints {
     /// The first run in which a property does not hold, or that the scene does not show what it is about.
     pub fn every(self, victim: Victim, stride: u64) -> Result<u64, String> {
         let run = match self.protocol {
-            Protocol::Pbft => Self::run::<Pbft>,
-            Protocol::Tendermint => Self::run::<Tendermint>,
-            Protocol::Raft => Self::run::<Family>,
+            EngineKind::Pbft => Self::run::<Pbft>,
+            EngineKind::Tendermint => Self::run::<Tendermint>,
+            EngineKind::Raft => Self::run::<Family>,
         };
         let leader = run(self, self.healthy(), Fate::After).leader.ok_or("no replica leads")?;
         let mut runs = 0;
@@ -104,13 +104,13 @@ impl CrashPoints {
         match self.scene {
             CrashScene::Normal | CrashScene::Checkpoint => None,
             CrashScene::ViewChange => match self.protocol {
-                Protocol::Pbft => Some("NEW-VIEW built"),
-                Protocol::Tendermint => Some("a nil round ends without its timeout"),
-                Protocol::Raft if self.relative.is_some() => Some("a term is promised"),
-                Protocol::Raft => Some("a follower stands for election"),
+                EngineKind::Pbft => Some("NEW-VIEW built"),
+                EngineKind::Tendermint => Some("a nil round ends without its timeout"),
+                EngineKind::Raft if self.relative.is_some() => Some("a term is promised"),
+                EngineKind::Raft => Some("a follower stands for election"),
             },
             // A leader of Raft sends the entries from its log, as it always does.
-            CrashScene::CatchUp if self.protocol == Protocol::Raft => None,
+            CrashScene::CatchUp if self.protocol == EngineKind::Raft => None,
             CrashScene::CatchUp => Some("decided batches are asked for"),
             CrashScene::Rejoin => Some("an epoch begins by the own nonce"),
             CrashScene::StateTransfer => Some("a ledger takes a whole state"),
@@ -151,7 +151,7 @@ impl CrashPoints {
         plan.limits.batch_requests_max = 1;
         // Raft's election timeout is half of this, and has to be some ticks long.
         plan.limits.view_change_timeout_ms =
-            if self.protocol == Protocol::Raft { 200 } else { 100 };
+            if self.protocol == EngineKind::Raft { 200 } else { 100 };
         plan.tick = 10_000;
         let speed = Speed { sync: (200, 900), wake: 50, ledger: (200, 1_500), checkpoint: 0 };
         plan.speeds = vec![speed; self.replicas.into()];
@@ -163,7 +163,7 @@ impl CrashPoints {
 
     /// The time at which the first requests can be ordered, microseconds. Raft has to elect a leader before.
     fn start(self) -> u64 {
-        if self.protocol == Protocol::Raft { 200_000 } else { 0 }
+        if self.protocol == EngineKind::Raft { 200_000 } else { 0 }
     }
 
     /// The scene with a power failure at this boundary.
@@ -224,7 +224,7 @@ impl CrashPoints {
 /// # Errors
 /// As there.
 pub fn every(
-    protocol: Protocol,
+    protocol: EngineKind,
     scene: CrashScene,
     victim: Victim,
     stride: u64,

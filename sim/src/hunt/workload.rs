@@ -4,7 +4,7 @@ use super::{Finding, Hunt, Until, hunt};
 use crate::application::{Counterexample, Workload};
 use crate::check::Violation;
 use crate::run;
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use std::io::Write;
 use std::ops::Range;
 
@@ -16,7 +16,7 @@ impl Workload {
     pub fn hunt(&self, seeds: Range<u64>) -> Result<(), Counterexample> {
         let jobs = std::thread::available_parallelism().map_or(1, usize::from);
         let (from, until) = (seeds.start, Until::Seeds(seeds.end.saturating_sub(seeds.start)));
-        Protocol::ALL.into_iter().try_for_each(|protocol| {
+        EngineKind::ALL.into_iter().try_for_each(|protocol| {
             let options = self.options(protocol);
             let found = hunt(&Hunt { from, until, jobs, options, stop_at_first: true }, &|_| ());
             found.findings.into_iter().next().map_or(Ok(()), |Finding { seed, violation }| {
@@ -28,7 +28,7 @@ impl Workload {
     /// Repeats a run, and writes what happens, a line each. Returns the property that did not hold.
     pub fn trace(
         &self,
-        protocol: Protocol,
+        protocol: EngineKind,
         seed: u64,
         out: impl Write + 'static,
     ) -> Option<Violation> {

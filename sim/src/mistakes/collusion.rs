@@ -2,11 +2,11 @@
 
 use super::{Mistake, SEED, Shape, mistake};
 use crate::world::collusion::{CLIENTS, EVIDENCE, LEDGER};
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 
 const fn against(colluders: u16) -> [Shape; 2] {
     let shape = Shape { colluders: Some(colluders), ..SEED };
-    [shape, Shape { protocol: Protocol::Tendermint, ..shape }]
+    [shape, Shape { protocol: EngineKind::Tendermint, ..shape }]
 }
 
 const TWO: &[Shape] = &against(2);

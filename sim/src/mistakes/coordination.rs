@@ -4,7 +4,7 @@ use super::{FAULTS, Mistake, Shape, Who, mistake};
 use crate::check::store::{COMPACTED, EVENTS, GOES_ON, LEASES_LAST, PAGES, RESULTS, TOKENS};
 use crate::client::witnesses;
 use crate::plan::Switch;
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 
 /// Four replicas whose clients coordinate during faults.
 const FAULTY: Shape = Shape { coordination: Switch::Always, replicas: Some(4), ..FAULTS };
@@ -13,7 +13,7 @@ const FAULTY: Shape = Shape { coordination: Switch::Always, replicas: Some(4), .
 const CALM: Shape = Shape { calm: true, ..FAULTY };
 
 /// Three replicas of Raft during faults.
-const RAFT: Shape = Shape { protocol: Protocol::Raft, replicas: Some(3), ..FAULTY };
+const RAFT: Shape = Shape { protocol: EngineKind::Raft, replicas: Some(3), ..FAULTY };
 
 /// The same while they prune their blocks, and so lose their changes.
 const PRUNING: Shape = Shape { pruning: Switch::Always, ..RAFT };

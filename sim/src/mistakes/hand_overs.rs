@@ -8,7 +8,7 @@ use crate::plan::unequal::Unequal::{
     RollingRestart, Transfer,
 };
 use crate::world::unequal::{ALL_VOTE, HANDS_OVER, KEEPS_LEADER, LEADS_FROM_NEAR, NAMED_LEADS};
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 
 pub(super) const ALL: &[Mistake] = &[
     mistake(
@@ -33,25 +33,25 @@ pub(super) const ALL: &[Mistake] = &[
         "stopped-proposer-awaited",
         "the turn of a replica that has stopped costs a timeout",
         &[HANDS_OVER],
-        &[Shape { protocol: Protocol::Tendermint, ..of(RollingRestart) }],
+        &[Shape { protocol: EngineKind::Tendermint, ..of(RollingRestart) }],
     ),
     mistake(
         "return-announced-late",
         "a replica that has caught up proposes while others still skip its turns",
         &[HANDS_OVER],
-        &[Shape { protocol: Protocol::Tendermint, ..of(RollingRestart) }],
+        &[Shape { protocol: EngineKind::Tendermint, ..of(RollingRestart) }],
     ),
     mistake(
         "return-without-quorum",
         "a replica gets its turns back from the first peer that reaches it, while the others skip them",
         &[HANDS_OVER],
-        &[Shape { protocol: Protocol::Tendermint, ..of(RollingRestart) }],
+        &[Shape { protocol: EngineKind::Tendermint, ..of(RollingRestart) }],
     ),
     mistake(
         "returning-replica-waits-to-fetch",
         "a replica that has started waits before it fetches a few missing blocks",
         &[HANDS_OVER],
-        &[Shape { protocol: Protocol::Tendermint, ..of(RollingRestart) }],
+        &[Shape { protocol: EngineKind::Tendermint, ..of(RollingRestart) }],
     ),
     mistake(
         "missing-successor-awaited",
@@ -75,7 +75,7 @@ pub(super) const ALL: &[Mistake] = &[
         "client-stays-with-former-leader",
         "a client keeps writing to a leader that has handed over",
         &[LEADS_FROM_NEAR],
-        &[Shape { protocol: Protocol::Raft, ..of(FarLeader) }],
+        &[Shape { protocol: EngineKind::Raft, ..of(FarLeader) }],
     ),
     mistake(
         "named-leader-yields",

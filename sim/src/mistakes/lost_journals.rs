@@ -5,11 +5,11 @@ use crate::check::echoes;
 use crate::plan::short::Length;
 use crate::world::adoption::KEPT;
 use crate::world::lost_journals::{OLD_DISKS, REJOIN};
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 
 const PBFT: Shape = Shape { lost_journals: true, length: Length::Short, ..FAULTS };
-const TENDERMINT: Shape = Shape { protocol: Protocol::Tendermint, ..PBFT };
-const RAFT: Shape = Shape { protocol: Protocol::Raft, ..PBFT };
+const TENDERMINT: Shape = Shape { protocol: EngineKind::Tendermint, ..PBFT };
+const RAFT: Shape = Shape { protocol: EngineKind::Raft, ..PBFT };
 const BOTH: &[Shape] = &[PBFT, TENDERMINT];
 
 const ECHOES: &[&str] = &[echoes::NAME];

@@ -2,7 +2,7 @@
 
 use super::{FAULTS, Mistake, Shape, Who, mistake};
 use crate::plan::Switch;
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 
 /// The members change during faults, and nobody lies.
 const FAULTY: Shape = Shape { changes: Switch::Always, ..FAULTS };
@@ -159,7 +159,7 @@ pub(super) const ALL: &[Mistake] = &[
         "heir-waits-for-an-ended-epoch",
         "a process that inherits a session waits for ever for replies that it can accept",
         &["liveness"],
-        &[Shape { protocol: Protocol::Raft, replicas: Some(3), ..QUIET }],
+        &[Shape { protocol: EngineKind::Raft, replicas: Some(3), ..QUIET }],
     ),
     mistake(
         "heir-raises-the-fence",
@@ -207,7 +207,7 @@ pub(super) const ALL: &[Mistake] = &[
         "majorities-swap-in-one-step",
         "with Raft, one change adds a voter and removes another",
         &["governance", "changes take effect"],
-        &[Shape { protocol: Protocol::Raft, ..wanting("replace") }],
+        &[Shape { protocol: EngineKind::Raft, ..wanting("replace") }],
     ),
     mistake(
         "limits-bind-governance",
@@ -312,7 +312,7 @@ pub(super) const ALL: &[Mistake] = &[
         "state-before-its-epochs",
         "a state is fetched before the ends of the epochs below it",
         &["catching up"],
-        &[Shape { protocol: Protocol::Raft, ..FAULTY }],
+        &[Shape { protocol: EngineKind::Raft, ..FAULTY }],
     ),
     mistake(
         "client-ignores-announcements",

@@ -34,13 +34,13 @@ use super::operators::Wish;
 use super::plan::short::Length;
 use super::plan::unequal::Unequal;
 use super::plan::{Attackers, Options, StoryChoice, Switch};
-use conclave_protocol::protocols::{Protocol, Relative};
+use conclave_protocol::protocols::{EngineKind, Relative};
 
 /// The kind of run that may show a mistake. The seed decides everything that is not fixed here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shape {
     /// The protocol by which the replicas agree.
-    pub protocol: Protocol,
+    pub protocol: EngineKind,
     /// The relative of Raft that they run, if that is their protocol.
     pub relative: Option<Relative>,
     /// The attackers.
@@ -141,7 +141,7 @@ pub struct Mistake {
 
 /// The seed decides everything.
 const SEED: Shape = Shape {
-    protocol: Protocol::Pbft,
+    protocol: EngineKind::Pbft,
     relative: None,
     attack: Who::Random,
     calm: false,
@@ -186,7 +186,7 @@ const fn with(attack: &'static str) -> Shape {
 
 /// Raft, whose elections are disturbed.
 const ELECTIONS: Shape =
-    Shape { protocol: Protocol::Raft, story: StoryChoice::Story("elections"), ..FAULTS };
+    Shape { protocol: EngineKind::Raft, story: StoryChoice::Story("elections"), ..FAULTS };
 
 /// Raft as Figure 8 of the paper draws it.
 const FIGURE_8: &[Shape] =
@@ -833,11 +833,10 @@ mod tests {
     fn the_list_names_every_mistake_of_the_product_and_no_other() {
         let mut found = BTreeSet::new();
         for part in [
-            "consensus/src",
+            "consensus",
             "config/src",
             "crypto/src/envelope",
             "crypto/src/signature.rs",
-            "consensus/wasm/src",
             "node/src",
         ] {
             names_below(part, "mistake!(\"", &mut found);

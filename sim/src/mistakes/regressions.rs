@@ -4,10 +4,10 @@ use super::{Mistake, Shape, mistake, with};
 use crate::plan::Switch;
 use crate::plan::short::Length;
 use crate::world::slow_links::LIARS_RAISE_NOTHING;
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 
 const SPLICED: &[Shape] = &[Shape {
-    protocol: Protocol::Tendermint,
+    protocol: EngineKind::Tendermint,
     calm: true,
     length: Length::Short,
     ..with("splicer")

@@ -2,7 +2,7 @@
 
 use super::{ELECTIONS, Mistake, Shape, mistake, told};
 use crate::plan::Switch;
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use conclave_protocol::protocols::Relative::{self, Paxos, Vsr, Zab};
 
 /// Faults of all kinds, and faults of elections only.
@@ -18,7 +18,7 @@ const fn elections(relative: Relative) -> [Shape; 3] {
 /// This story with so many voters, and no other faults.
 const fn among(voters: u16, relative: Relative, story: &'static str) -> Shape {
     Shape {
-        protocol: Protocol::Raft,
+        protocol: EngineKind::Raft,
         relative: Some(relative),
         replicas: Some(voters),
         changes: Switch::Always,

@@ -5,7 +5,7 @@ use super::members::QUIET;
 use super::{Mistake, Shape, Who, mistake};
 use crate::check::seals::NAME;
 use crate::world::seals::{NOT_MISSED, VOTE_NOT_MISSED};
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 
 const RULES: &[&str] = &[NAME];
 const MISSED: &[&str] = &[NOT_MISSED];
@@ -16,7 +16,7 @@ const CALM: &[Shape] = &[SEAL];
 
 /// Replicas lag and lose their power, with a liar among them or with Raft.
 const DISTURBED: &[Shape] = &[
-    Shape { calm: false, protocol: Protocol::Raft, replicas: Some(3), ..SEAL },
+    Shape { calm: false, protocol: EngineKind::Raft, replicas: Some(3), ..SEAL },
     Shape { calm: false, attack: Who::Random, ..SEAL },
 ];
 

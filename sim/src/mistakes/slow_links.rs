@@ -5,12 +5,12 @@ use crate::check::copies;
 use crate::client::wiretap::FEW_RESENDS;
 use crate::plan::Switch;
 use crate::world::slow_links::{LIARS_RAISE_NOTHING, OVERLOAD_LEAVES};
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 
 const STUCK: &[&str] = &["liveness", "catching up", copies::NAME];
 
 /// The links are slow, and nothing else is wrong.
-const SLOW: &[Shape] = &[PBFT, Shape { protocol: Protocol::Tendermint, ..PBFT }];
+const SLOW: &[Shape] = &[PBFT, Shape { protocol: EngineKind::Tendermint, ..PBFT }];
 const PBFT: Shape = Shape { slow_links: Switch::Always, calm: true, ..FAULTS };
 
 pub(super) const ALL: &[Mistake] = &[

@@ -6,22 +6,22 @@ use crate::check::tendermint::turns;
 use crate::plan::Switch;
 use crate::plan::short::Length;
 use crate::story::rounds::{PROMPT, THRIFTY};
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 
 const JOURNALED: &str = "votes are journaled";
 const LOCKS: &str = "locks hold";
 const ORDER: &str = "rounds and heights begin in order";
 
 /// Nobody lies and nothing fails.
-const CALM: Shape = Shape { protocol: Protocol::Tendermint, calm: true, ..FAULTS };
+const CALM: Shape = Shape { protocol: EngineKind::Tendermint, calm: true, ..FAULTS };
 
 const fn steered(story: &'static str) -> Shape {
-    Shape { protocol: Protocol::Tendermint, ..told(story) }
+    Shape { protocol: EngineKind::Tendermint, ..told(story) }
 }
 
 /// One of four replicas plays this attack, and nothing fails.
 const fn against(attack: &'static str) -> Shape {
-    Shape { protocol: Protocol::Tendermint, calm: true, replicas: Some(4), ..with(attack) }
+    Shape { protocol: EngineKind::Tendermint, calm: true, replicas: Some(4), ..with(attack) }
 }
 
 /// Up to two liars of seven pass the lead to each other.
@@ -84,7 +84,7 @@ pub(super) const ALL: &[Mistake] = &[
         "rejoins-keep-the-lead",
         "the same in PBFT, where each epoch restarts the timers",
         &["liveness"],
-        &[Shape { protocol: Protocol::Pbft, ..NEIGHBOURS }],
+        &[Shape { protocol: EngineKind::Pbft, ..NEIGHBOURS }],
     ),
     mistake(
         "rejoin-refused-in-every-view",

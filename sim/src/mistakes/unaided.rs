@@ -8,7 +8,7 @@ use crate::client::witnesses;
 use crate::plan::short::Length;
 use crate::plan::{StoryChoice, Switch};
 use crate::world::browsing;
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 
 const PBFT: Shape = Shape {
     changes: Switch::Random,
@@ -17,8 +17,8 @@ const PBFT: Shape = Shape {
     length: Length::Mixed,
     ..SEED
 };
-pub(super) const TENDERMINT: Shape = Shape { protocol: Protocol::Tendermint, ..PBFT };
-const RAFT: Shape = Shape { protocol: Protocol::Raft, ..PBFT };
+pub(super) const TENDERMINT: Shape = Shape { protocol: EngineKind::Tendermint, ..PBFT };
+const RAFT: Shape = Shape { protocol: EngineKind::Raft, ..PBFT };
 
 pub(super) const ALL: &[Mistake] = &[
     mistake(

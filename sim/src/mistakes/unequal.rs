@@ -8,7 +8,7 @@ use crate::plan::unequal::Unequal::{
 use crate::world::unequal::{
     KEEPS_LEADER, RETURNS_QUICKLY, SHARES_OVERLOAD, TIMEOUTS_RECOVER, USES_CAPACITY,
 };
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 
 pub(super) const fn of(unequal: Unequal) -> Shape {
     Shape { unequal: Some(unequal), ..SEED }
@@ -115,7 +115,7 @@ pub(super) const ALL: &[Mistake] = &[
         "raft-silence-counts-as-response-time",
         "each wait of a follower for entries lengthens the next one",
         &[RETURNS_QUICKLY],
-        &[Shape { protocol: Protocol::Raft, ..of(SlowMember) }],
+        &[Shape { protocol: EngineKind::Raft, ..of(SlowMember) }],
     ),
     mistake(
         "timeout-outlasts-its-cause",
@@ -127,6 +127,6 @@ pub(super) const ALL: &[Mistake] = &[
         "raft-pauses-are-remembered",
         "pauses of the leader lengthen the election timeout for minutes",
         &[TIMEOUTS_RECOVER],
-        &[Shape { protocol: Protocol::Raft, ..of(Pauses) }],
+        &[Shape { protocol: EngineKind::Raft, ..of(Pauses) }],
     ),
 ];

@@ -2,15 +2,15 @@
 
 use super::{FAULTS, Mistake, Shape, mistake, told};
 use crate::plan::Switch;
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 
 /// The members change during faults.
-const FAULTY: Shape = Shape { protocol: Protocol::Raft, changes: Switch::Always, ..FAULTS };
+const FAULTY: Shape = Shape { protocol: EngineKind::Raft, changes: Switch::Always, ..FAULTS };
 
 /// This story with so many voters, and no other faults.
 const fn among(voters: u16, story: &'static str) -> Shape {
     Shape {
-        protocol: Protocol::Raft,
+        protocol: EngineKind::Raft,
         replicas: Some(voters),
         changes: Switch::Always,
         ..told(story)

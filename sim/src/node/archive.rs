@@ -1,6 +1,6 @@
 //! Stands in for a replica's archive, of which agreement sees only that it holds back pruning.
 
-use conclave_ledger::clearance::Clearance;
+use conclave_ledger::prune_gate::PruneGate;
 use conclave_protocol::types::Sequence;
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ const PERIOD_MS: u64 = 700;
 /// An archive that is often down.
 #[derive(Default)]
 pub struct Archive {
-    pub(super) clearance: Arc<Clearance>,
+    pub(super) clearance: Arc<PruneGate>,
     /// The floor that it has granted last.
     pub(super) granted: Sequence,
 }

@@ -7,15 +7,15 @@
 
 use conclave_application::host;
 use conclave_consensus::host::journals;
+use conclave_engines::durability_gate::JournalWrite;
 use conclave_engines::engine::{JournalKey, Record};
-use conclave_engines::replica::JournalWrite;
 use conclave_engines::tendermint::record::{POSITION, Position};
 use conclave_ledger::memory_storage::MemoryStorage;
 use conclave_ledger::state_trie;
 use conclave_ledger::storage::{
     Durability, Entry, Snapshot, Storage, TableReader, Visitor, WriteBatch,
 };
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use conclave_protocol::table::{StorageError, Table};
 use conclave_protocol::types::Sequence;
 use conclave_protocol::wire;
@@ -43,7 +43,7 @@ pub struct JournalDisk {
 impl JournalDisk {
     /// The journal that `conclave-node init` makes.
     #[must_use]
-    pub fn initial(protocol: Protocol) -> Self {
+    pub fn initial(protocol: EngineKind) -> Self {
         Self::of(&journals::initial_records(protocol))
     }
 
@@ -302,7 +302,7 @@ impl Storage for LedgerDisk {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_engines::replica::WriteNumber;
+    use conclave_engines::durability_gate::WriteNumber;
 
     fn write(key: JournalKey) -> JournalWrite {
         let record = Record { key, bytes: vec![1], lazy: false };
@@ -311,7 +311,7 @@ mod tests {
 
     #[test]
     fn a_journal_that_ends_before_what_the_ledger_recorded_is_lost() {
-        let mut journal = JournalDisk::initial(Protocol::Pbft);
+        let mut journal = JournalDisk::initial(EngineKind::Pbft);
         journal.write(write(JournalKey::Named(1)));
         assert!(journal.read(1).is_ok());
         assert!(journal.read(2).is_err());
@@ -323,7 +323,7 @@ mod tests {
 
     #[test]
     fn truncation_keeps_named_records_and_those_above_its_sequence() {
-        let mut journal = JournalDisk::initial(Protocol::Pbft);
+        let mut journal = JournalDisk::initial(EngineKind::Pbft);
         let before = journal.len();
         for n in 1..=5 {
             journal.write(write(JournalKey::Sequenced(Sequence(n), 0)));

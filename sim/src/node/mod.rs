@@ -35,11 +35,11 @@ use conclave_consensus::host::{
 };
 use conclave_consensus::server::reads::Reads;
 use conclave_crypto::digest::Digest;
+use conclave_engines::durability_gate::JournalWrite;
 use conclave_engines::engine::{DecodeContext, Effect, Input, JournalKey, Record};
 use conclave_engines::pbft::Pbft;
 use conclave_engines::raft::family::Family;
 use conclave_engines::raft::message::Position;
-use conclave_engines::replica::JournalWrite;
 use conclave_ledger::executor::Executor;
 use conclave_ledger::kv::KeyValueStore;
 use conclave_ledger::ledger::LedgerHandle;

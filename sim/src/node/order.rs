@@ -2,15 +2,15 @@
 //!
 //! A Commit, a Send that waits for all and the like may leave only once every Persist that was emitted before them is
 //! on the disk. They leave in the order in which they were emitted, so that a queue of counts is enough for the check.
-//! The code under test is [`DurabilityGate`](conclave_engines::replica::DurabilityGate), which the node uses too.
+//! The code under test is [`DurabilityGate`](conclave_engines::durability_gate::DurabilityGate), which the node uses too.
 
 use conclave_crypto::versions::Capability;
+use conclave_engines::durability_gate::JournalWrite;
 use conclave_engines::engine::{
     After, DecodeContext, Effect, Engine, HeaderLookup, Input, Record, Reject, SlotStep, ViewStep,
 };
 use conclave_engines::links::Links;
 use conclave_engines::lost_journals::{EchoOrder, EchoRefusal, EchoState};
-use conclave_engines::replica::JournalWrite;
 use conclave_protocol::candidacy::{Candidacy, TransferRefusal};
 use conclave_protocol::decision::Committed;
 use conclave_protocol::engine_status::EngineStatus;
@@ -257,9 +257,9 @@ impl<E: fmt::Display> fmt::Display for Counted<E> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use conclave_engines::durability_gate::WriteNumber;
     use conclave_engines::engine::{JournalKey, To};
     use conclave_engines::pbft::message::Message;
-    use conclave_engines::replica::WriteNumber;
     use conclave_protocol::types::{Epoch, View};
 
     fn persist(lazy: bool) -> Record {

@@ -3,7 +3,7 @@
 use super::{Attackers, Feature, Options, StoryChoice, Switch};
 use crate::adversary::catalogue;
 use crate::story;
-use conclave_protocol::protocols::{Protocol, Relative};
+use conclave_protocol::protocols::{EngineKind, Relative};
 use std::ops::RangeInclusive;
 
 /// The catalogue's numbers of the attacks on pages, feeds and leases.
@@ -13,7 +13,7 @@ impl Options {
     /// Says which option cannot take effect beside the others, if one cannot.
     #[must_use]
     pub fn contradiction(&self) -> Option<String> {
-        let (protocol, is_raft) = (self.protocol, self.protocol == Protocol::Raft);
+        let (protocol, is_raft) = (self.protocol, self.protocol == EngineKind::Raft);
         if self.calm && self.bursts {
             return Some("--bursts are faults, which --calm forbids".to_owned());
         }
@@ -97,8 +97,8 @@ mod tests {
                 .contradiction()
                 .is_some()
         };
-        assert!(!refuses(Protocol::Tendermint, 4));
-        assert!(refuses(Protocol::Tendermint, 7) && refuses(Protocol::Pbft, 4));
+        assert!(!refuses(EngineKind::Tendermint, 4));
+        assert!(refuses(EngineKind::Tendermint, 7) && refuses(EngineKind::Pbft, 4));
     }
 
     #[test]

@@ -9,7 +9,7 @@ use Feature::{
     NativeApplication, Pruning, Seals, SlowLinks, Splicer, Story, Unequal,
 };
 use clap::ValueEnum;
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 
 /// Something that a seed switches on or off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
@@ -74,8 +74,8 @@ impl Feature {
 
     /// Whether this protocol has it.
     #[must_use]
-    pub fn occurs_with(self, protocol: Protocol) -> bool {
-        protocol != Protocol::Raft || !matches!(self, Attack | Splicer | Independence | Haste)
+    pub fn occurs_with(self, protocol: EngineKind) -> bool {
+        protocol != EngineKind::Raft || !matches!(self, Attack | Splicer | Independence | Haste)
     }
 }
 

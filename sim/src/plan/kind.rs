@@ -1,7 +1,7 @@
 //! The three kinds of runs, and the seeds that a default hunt gives to each.
 
 use super::Options;
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 
 /// A default hunt repeats its pattern after so many seeds. Short runs of a cluster come first, and a long one last.
 pub(super) const PERIOD: u64 = 20;
@@ -30,8 +30,8 @@ impl RunKind {
         }
         // A run with colluders costs as much as a long one, so only every other period has one.
         match (PERIOD - 1 - seed % PERIOD, seed / PERIOD % 4) {
-            (1, 0) if options.protocol != Protocol::Raft => Self::Colluders(2),
-            (1, 2) if options.protocol != Protocol::Raft => Self::Colluders(3),
+            (1, 0) if options.protocol != EngineKind::Raft => Self::Colluders(2),
+            (1, 2) if options.protocol != EngineKind::Raft => Self::Colluders(3),
             (1..=OTHERS, _) => Self::Requests,
             _ => Self::Cluster,
         }
@@ -52,7 +52,7 @@ mod tests {
         };
         let default = || Options { length: Length::Mixed, ..Options::default() };
         assert_eq!(counts(default()), [72, 1, 1, 6]);
-        assert_eq!(counts(Options { protocol: Protocol::Raft, ..default() }), [72, 0, 0, 8]);
+        assert_eq!(counts(Options { protocol: EngineKind::Raft, ..default() }), [72, 0, 0, 8]);
         assert_eq!(counts(Options { seals: true, ..default() }), [80, 0, 0, 0]);
         assert_eq!(counts(Options { requests: true, ..default() }), [0, 0, 0, 80]);
     }

@@ -4,7 +4,7 @@
 
 use super::{Fault, FaultPicker, Options, Plan, crashes};
 use crate::random::Random;
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 
 /// Stages after the faults of the seed.
 const STAGES: u64 = 5;
@@ -34,7 +34,7 @@ fn stage(plan: &mut Plan, random: &mut Random) -> Vec<(u64, Fault)> {
     let (n, clients) = (plan.n, plan.clients.len());
     let ends = usize::from(n) + clients + plan.hostile.len();
     let mut faults = FaultPicker { random, n, clients, ends }.all(STAGE);
-    if plan.protocol == Protocol::Raft {
+    if plan.protocol == EngineKind::Raft {
         crashes::adapt(random.draw(), n, STAGE, &mut plan.limits, &mut faults);
     }
     faults.extend((0..4).map(|_| (random.below(STAGE), Fault::Ask { more: 2 })));

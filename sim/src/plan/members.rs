@@ -9,7 +9,7 @@ use crate::operators::{Abuse, Whom, Wish};
 use crate::random::Random;
 use crate::story;
 use conclave_protocol::membership::Limits;
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use conclave_protocol::quorum::Faults;
 use conclave_protocol::types::ReplicaId;
 use conclave_protocol::version::{ClusterVersion, LeftBehind};
@@ -191,7 +191,7 @@ fn new_cluster(n: u16) -> Vec<Upgrade> {
 }
 
 /// A new cluster that may or may not leave replicas behind, an upgrade of one replica after the other, or one that leaves a replica behind.
-fn upgrades(random: &mut Random, n: u16, protocol: Protocol) -> Vec<Upgrade> {
+fn upgrades(random: &mut Random, n: u16, protocol: EngineKind) -> Vec<Upgrade> {
     let kind = random.below(10);
     if kind < 5 {
         return new_cluster(n);
@@ -245,7 +245,7 @@ fn wish(random: &mut Random) -> Wish {
 }
 
 fn attacks_of_joiner(random: &mut Random, options: &Options) -> Vec<&'static str> {
-    if options.protocol == Protocol::Raft || !random.chance(400) {
+    if options.protocol == EngineKind::Raft || !random.chance(400) {
         return Vec::new();
     }
     let attacks = match &options.attackers {

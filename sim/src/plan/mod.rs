@@ -46,7 +46,7 @@ use super::node::Speed;
 use super::random::Random;
 use super::story::{self, StoryEntry};
 use conclave_protocol::membership::Limits;
-use conclave_protocol::protocols::{Protocol, Relative};
+use conclave_protocol::protocols::{EngineKind, Relative};
 use conclave_protocol::quorum::Faults;
 use conclave_protocol::retention::Retention;
 
@@ -55,7 +55,7 @@ pub struct Plan {
     /// The seed.
     pub seed: u64,
     /// The protocol by which the replicas agree.
-    pub protocol: Protocol,
+    pub protocol: EngineKind,
     /// The relative of Raft that they run, if that is their protocol.
     pub relative: Option<Relative>,
     /// The number of replicas in the genesis.
@@ -174,10 +174,10 @@ impl Plan {
         let mut random = Random::new(seed);
         let real_signatures = random.chance(REAL_SIGNATURES_PERMILLE);
         let is_short = options.length == Length::Short;
-        let keyed = !real_signatures || is_short || options.protocol == Protocol::Raft;
+        let keyed = !real_signatures || is_short || options.protocol == EngineKind::Raft;
         let drawn = *random.pick(&[4, 4, 4, 5, 5, 6, 6, 7, 5, 6, 7, 7]);
         let drawn = if keyed { drawn } else { 4 };
-        let liars = options.protocol != Protocol::Raft;
+        let liars = options.protocol != EngineKind::Raft;
         let n = if liars { drawn } else { crashes::replicas(seed) };
         let told = options.story_of(seed).and_then(|(tale, _)| tale.replicas).filter(|_| keyed);
         let n = options.replicas.or(told).unwrap_or(n).max(if liars { 4 } else { 1 });

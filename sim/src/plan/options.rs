@@ -8,7 +8,7 @@ use crate::operators::Wish;
 use crate::random::Random;
 use crate::story::{self, StoryEntry};
 use clap::ValueEnum;
-use conclave_protocol::protocols::{Algorithm, Protocol, Relative};
+use conclave_protocol::protocols::{EngineKind, Protocol, Relative};
 
 /// Whether runs have a feature.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -38,7 +38,7 @@ pub enum Attackers {
 #[derive(Clone, Debug, Default)]
 pub struct Options {
     /// The protocol by which the replicas agree.
-    pub protocol: Protocol,
+    pub protocol: EngineKind,
     /// The relative of Raft that they run, if that is their protocol.
     pub relative: Option<Relative>,
     /// The number of replicas.
@@ -114,14 +114,18 @@ impl StoryChoice {
 
 /// Returns the command-line arguments that ask for this protocol.
 #[must_use]
-pub fn protocol_arguments(protocol: Protocol) -> String {
-    if protocol == Protocol::default() { String::new() } else { format!(" --protocol {protocol}") }
+pub fn protocol_arguments(protocol: EngineKind) -> String {
+    if protocol == EngineKind::default() {
+        String::new()
+    } else {
+        format!(" --protocol {protocol}")
+    }
 }
 
 impl Options {
     /// The options that fix nothing but the algorithm.
     #[must_use]
-    pub fn of(algorithm: Algorithm) -> Self {
+    pub fn of(algorithm: Protocol) -> Self {
         Self { protocol: algorithm.engine(), relative: algorithm.relative(), ..Self::default() }
     }
 
@@ -192,7 +196,7 @@ impl Options {
         match self.story {
             StoryChoice::Story(name) => story::of(seed, Some(name)),
             StoryChoice::Nothing | StoryChoice::Rare if self.calm || self.lost_journals => None,
-            StoryChoice::Nothing | StoryChoice::Rare if self.protocol == Protocol::Raft => {
+            StoryChoice::Nothing | StoryChoice::Rare if self.protocol == EngineKind::Raft => {
                 crashes::story(seed)
             }
             StoryChoice::Nothing | StoryChoice::Rare if self.protocol.rotates() => {

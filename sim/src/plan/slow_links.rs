@@ -9,7 +9,7 @@ use super::{Attackers, Fault, Options, Plan};
 use crate::client::{Habit, Load};
 use crate::random::Random;
 use conclave_protocol::membership::Limits;
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 
 /// The liars of such a seed, if it has one.
 const LIARS: [&str; 4] = ["dripper", "withholder", "large-forwarder", "silent-primary"];
@@ -43,7 +43,7 @@ impl Bandwidth {
 /// The options of a seed with slow links.
 pub(super) fn aim(seed: u64, given: &Options) -> Options {
     let mut random = Random::new(seed ^ u64::from_le_bytes(*b"aim slow"));
-    let (is_raft, liar) = (given.protocol == Protocol::Raft, *random.pick(&LIARS));
+    let (is_raft, liar) = (given.protocol == EngineKind::Raft, *random.pick(&LIARS));
     let attackers = match &given.attackers {
         Attackers::Random if !is_raft && random.chance(400) => Attackers::Named(liar.to_owned()),
         Attackers::Random => Attackers::None,

@@ -17,7 +17,7 @@ use crate::operators::{Whom, Wish};
 use crate::random::Random;
 use crate::story;
 use clap::ValueEnum;
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 
 /// A seed multiplies the chances of all features by one of these.
 const DENSITIES: [u64; 5] = [0, 1, 1, 1, 3];
@@ -201,7 +201,7 @@ fn stories(options: &Options) -> Vec<&'static str> {
 
 fn fewest_replicas(options: &Options) -> u16 {
     let told = if let StoryChoice::Story(name) = options.story { story::named(name) } else { None };
-    let smallest = if options.protocol == Protocol::Raft { 3 } else { 4 };
+    let smallest = if options.protocol == EngineKind::Raft { 3 } else { 4 };
     let leaves = matches!(options.wish, Some(Wish::Remove(_)));
     told.and_then(|it| it.replicas).unwrap_or(smallest + u16::from(leaves))
 }

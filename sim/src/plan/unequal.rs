@@ -7,7 +7,7 @@ use crate::fabric::Conditions;
 use crate::random::Random;
 use clap::ValueEnum;
 use conclave_protocol::membership::Limits;
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 
 pub(crate) const SECOND: u64 = 1_000_000;
 
@@ -83,17 +83,17 @@ pub enum Unequal {
 impl Unequal {
     /// Whether this can occur with this protocol. With Raft nobody lies, and a follower fetches from its leader.
     #[must_use]
-    pub fn occurs_with(self, protocol: Protocol) -> bool {
+    pub fn occurs_with(self, protocol: EngineKind) -> bool {
         match self {
             Self::FalseAlarm
             | Self::OneReplyShort
             | Self::AbruptRestart
             | Self::HastyRestart
             | Self::FeignedDistance
-            | Self::LateNomination => protocol == Protocol::Pbft,
+            | Self::LateNomination => protocol == EngineKind::Pbft,
             Self::Transfer | Self::FarLeader | Self::NamedLeader => !protocol.rotates(),
             Self::SlowPeer | Self::Drip | Self::Junk | Self::Needed | Self::Far => {
-                protocol != Protocol::Raft
+                protocol != EngineKind::Raft
             }
             _ => true,
         }
@@ -104,7 +104,7 @@ impl Unequal {
 pub(super) fn draw(seed: u64, unequal: Unequal, given: &Options) -> Plan {
     let options = Options {
         attackers: Attackers::None,
-        replicas: Some(if given.protocol == Protocol::Raft { 3 } else { 4 }),
+        replicas: Some(if given.protocol == EngineKind::Raft { 3 } else { 4 }),
         calm: true,
         length: Length::Short,
         ..given.clone()
@@ -170,7 +170,7 @@ fn add_load(plan: &mut Plan, unequal: Unequal, random: &mut Random) {
         Unequal::RollingRestart | Unequal::AbruptRestart => restart_in_turn(plan, random),
         Unequal::HastyRestart => restart_in_haste(plan, random),
         Unequal::Transfer => {
-            if plan.protocol == Protocol::Pbft {
+            if plan.protocol == EngineKind::Pbft {
                 // In some runs its connections have not timed out yet.
                 let at = random.between(SECOND, SETTLED - 5 * SECOND / 2);
                 plan.faults.push((at, Fault::Crash { id: 1, boundary: None, down: 20 * SECOND }));

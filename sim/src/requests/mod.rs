@@ -35,14 +35,14 @@ use crate::random::Random;
 use crate::world::Outcome;
 use conclave_protocol::governance::DAY_MS;
 use conclave_protocol::membership::{Genesis, Limits};
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use std::io::Write;
 
 /// The blocks of a run.
 const BLOCKS: u64 = 600;
 
 /// Runs a seed, and writes each request with its result. The protocol only decides whether replicas may lie.
-pub(crate) fn play(seed: u64, protocol: Protocol, trace: Option<Box<dyn Write>>) -> Outcome {
+pub(crate) fn play(seed: u64, protocol: EngineKind, trace: Option<Box<dyn Write>>) -> Outcome {
     let mut random = Random::new(seed);
     let workload =
         Workload::named(random.pick::<&str>(&["probe", "module"])).expect("our own name");
@@ -72,7 +72,7 @@ pub(crate) fn play(seed: u64, protocol: Protocol, trace: Option<Box<dyn Write>>)
     ledger.outcome()
 }
 
-fn genesis(protocol: Protocol, random: &mut Random) -> Genesis {
+fn genesis(protocol: EngineKind, random: &mut Random) -> Genesis {
     let limits = Limits {
         key_bytes_max: 64,
         value_bytes_max: 512,
@@ -80,7 +80,7 @@ fn genesis(protocol: Protocol, random: &mut Random) -> Genesis {
         ..Limits::default()
     };
     let replicas =
-        if protocol == Protocol::Raft { random.between(1, 4) } else { random.between(4, 7) };
+        if protocol == EngineKind::Raft { random.between(1, 4) } else { random.between(4, 7) };
     let mut genesis = keys::genesis(replicas as u16, draw::FIRST_CLIENTS, limits);
     protocol.name().clone_into(&mut genesis.protocol);
     for client in &mut genesis.clients {

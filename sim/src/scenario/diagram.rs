@@ -12,7 +12,7 @@ use conclave_engines::raft::family::message::Succession;
 use conclave_engines::{raft, tendermint};
 use conclave_protocol::frames::client_wire::{ClientFrame, NodeFrame};
 use conclave_protocol::message::{Batch, RequestBody};
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use conclave_protocol::statements::certificate::{Statement, Vote};
 use conclave_protocol::types::{Sequence, Term};
 use conclave_protocol::wire;
@@ -118,7 +118,7 @@ fn unite(one: &mut BTreeSet<End>, other: &BTreeSet<End>) -> bool {
 pub(super) struct Diagram {
     replicas: usize,
     clients: usize,
-    protocol: Protocol,
+    protocol: EngineKind,
     rows: Vec<(u64, Row)>,
     batches: Vec<Digest>,
     /// The contents with which each entry of Raft was seen: one, unless a replica lies.
@@ -132,7 +132,7 @@ pub(super) struct Diagram {
 }
 
 impl Diagram {
-    pub(super) fn new(replicas: usize, clients: usize, protocol: Protocol) -> Self {
+    pub(super) fn new(replicas: usize, clients: usize, protocol: EngineKind) -> Self {
         Self {
             replicas,
             clients,
@@ -199,7 +199,7 @@ impl Diagram {
         let told = |what: &str| {
             what.contains(" decided=") || what.starts_with("is ") || what.starts_with("ended: ")
         };
-        let known = self.protocol == Protocol::Raft && told(what);
+        let known = self.protocol == EngineKind::Raft && told(what);
         if known || what.starts_with("-> ") || what.starts_with("read at ") {
             return;
         }
@@ -227,7 +227,7 @@ impl Diagram {
                 RequestBody::Submit { number, .. } => format!("REQUEST {}", number.0),
             });
         }
-        if to >= self.replicas && self.protocol == Protocol::Raft {
+        if to >= self.replicas && self.protocol == EngineKind::Raft {
             // With Raft one answer is enough, and the trace says when the client has it.
             return None;
         }
@@ -237,14 +237,14 @@ impl Diagram {
             return Some(format!("REPLY of block {}", replies.header.height.0));
         }
         match self.protocol {
-            Protocol::Pbft => {
+            EngineKind::Pbft => {
                 let message = wire::decode::<Message>(bytes, wire::FRAME_BYTES_MAX).ok()?;
                 self.describe_pbft(&message)
             }
-            Protocol::Tendermint => {
+            EngineKind::Tendermint => {
                 self.describe_tendermint(&translation::decode_tendermint(bytes)?)
             }
-            Protocol::Raft => {
+            EngineKind::Raft => {
                 if let Some(Ok(message)) = Succession::decode(bytes) {
                     self.count_succession(from as u16, to as u16, &message, cut);
                     return Some(message.to_string());

@@ -6,7 +6,7 @@ use super::raft::{ask, crash, cut, part};
 use super::script::{ClusterView, Step, Then};
 use super::{PLAIN, Scenario, TIMEOUT_MS, play_script};
 use crate::plan::Fault;
-use conclave_protocol::protocols::{Algorithm, Protocol};
+use conclave_protocol::protocols::{EngineKind, Protocol};
 use std::fmt::Write as _;
 
 /// The election timeout of a scenario, milliseconds.
@@ -17,8 +17,7 @@ const STALLED_TIMEOUTS: u64 = 40;
 
 const REPLICAS: u16 = 5;
 
-const ALGORITHMS: [Algorithm; 4] =
-    [Algorithm::Raft, Algorithm::Paxos, Algorithm::Vsr, Algorithm::Zab];
+const ALGORITHMS: [Protocol; 4] = [Protocol::Raft, Protocol::Paxos, Protocol::Vsr, Protocol::Zab];
 
 const SITUATIONS: [(&str, &[Step]); 6] = [
     (
@@ -72,7 +71,7 @@ const SITUATIONS: [(&str, &[Step]); 6] = [
 /// If a property does not hold in a run.
 #[must_use]
 pub fn table(seeds: u64) -> String {
-    let names = ALGORITHMS.map(Algorithm::name).join(" | ");
+    let names = ALGORITHMS.map(Protocol::name).join(" | ");
     let mut table = format!("| median (longest) pause, in T | {names} |\n|---|---|---|---|---|");
     for (situation, steps) in SITUATIONS {
         let cells = ALGORITHMS.map(|algorithm| cell(pauses(algorithm, steps, seeds)));
@@ -81,8 +80,8 @@ pub fn table(seeds: u64) -> String {
     table
 }
 
-fn pauses(algorithm: Algorithm, steps: &'static [Step], seeds: u64) -> Vec<f64> {
-    let (protocol, relative) = (Protocol::Raft, algorithm.relative());
+fn pauses(algorithm: Protocol, steps: &'static [Step], seeds: u64) -> Vec<f64> {
+    let (protocol, relative) = (EngineKind::Raft, algorithm.relative());
     let scenario = Scenario { protocol, relative, replicas: REPLICAS, steps, ..PLAIN };
     let pause = |seed| {
         let (played, _) = play_script(&scenario, seed);

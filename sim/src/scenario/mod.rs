@@ -28,7 +28,7 @@ use conclave_crypto::simulation;
 use conclave_engines::pbft::Pbft;
 use conclave_engines::raft::family::Family;
 use conclave_engines::tendermint::Tendermint;
-use conclave_protocol::protocols::{Protocol, Relative};
+use conclave_protocol::protocols::{EngineKind, Relative};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -46,7 +46,7 @@ pub struct Scenario {
     pub about: &'static str,
     replicas: u16,
     clients: usize,
-    protocol: Protocol,
+    protocol: EngineKind,
     relative: Option<Relative>,
     /// Replicas that lie, each with the name of its attack.
     adversaries: &'static [(u16, &'static str)],
@@ -63,7 +63,7 @@ const PLAIN: Scenario = Scenario {
     about: "",
     replicas: 4,
     clients: 1,
-    protocol: Protocol::Pbft,
+    protocol: EngineKind::Pbft,
     relative: None,
     adversaries: &[],
     faults: Vec::new,
@@ -156,9 +156,9 @@ fn plan(scenario: &Scenario, seed: u64) -> Plan {
 #[must_use]
 pub fn play(scenario: &Scenario) -> Played {
     match scenario.protocol {
-        Protocol::Pbft => play_with::<Pbft>(scenario, 1, |_| None).0,
-        Protocol::Tendermint => play_with::<Tendermint>(scenario, 1, |_| None).0,
-        Protocol::Raft => {
+        EngineKind::Pbft => play_with::<Pbft>(scenario, 1, |_| None).0,
+        EngineKind::Tendermint => play_with::<Tendermint>(scenario, 1, |_| None).0,
+        EngineKind::Raft => {
             let mut played = (1..=SEEDS_MAX).map(|seed| play_script(scenario, seed));
             let fit = played.find(|(_, fits)| *fits);
             fit.expect("some seed does what a scenario needs").0
@@ -217,10 +217,10 @@ fn describe(scenario: &Scenario, drawn: &Diagram, violation: Option<&str>) -> St
         let _ = writeln!(text, "r{id} is no correct replica: {mind}");
     }
     text.push_str("● sends, ▸ is sent to, ◆ both, ✗ is cut off\n");
-    if scenario.protocol == Protocol::Tendermint {
+    if scenario.protocol == EngineKind::Tendermint {
         text.push_str("v1 n2 A: batch A in round 1 of height 2\n");
     }
-    if scenario.protocol == Protocol::Raft {
+    if scenario.protocol == EngineKind::Raft {
         text.push_str(
             "t2: term 2, 5@t2: entry 5 of term 2; a log is shown as the terms of its entries\n",
         );

@@ -4,10 +4,10 @@ use super::script::{ClusterView, LONG, Step, Then};
 use super::{Election, PLAIN, Scenario};
 use crate::fabric::End;
 use crate::plan::Fault;
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 
 /// The settings of scenarios of Raft.
-const RAFT: Scenario = Scenario { replicas: 5, protocol: Protocol::Raft, ..PLAIN };
+const RAFT: Scenario = Scenario { replicas: 5, protocol: EngineKind::Raft, ..PLAIN };
 
 /// Every scenario of Raft.
 pub(super) const ALL: &[Scenario] = &[

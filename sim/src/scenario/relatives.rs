@@ -4,10 +4,10 @@ use super::raft::{ask, crash, cut, slow};
 use super::script::{ClusterView, Then};
 use super::{PLAIN, Scenario};
 use crate::plan::Fault;
-use conclave_protocol::protocols::{Protocol, Relative};
+use conclave_protocol::protocols::{EngineKind, Relative};
 
 const PAXOS: Scenario =
-    Scenario { replicas: 3, protocol: Protocol::Raft, relative: Some(Relative::Paxos), ..PLAIN };
+    Scenario { replicas: 3, protocol: EngineKind::Raft, relative: Some(Relative::Paxos), ..PLAIN };
 
 /// Every scenario of Raft's relatives.
 pub(super) const ALL: &[Scenario] = &[

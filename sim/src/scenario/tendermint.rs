@@ -4,9 +4,9 @@ use super::{PLAIN, Scenario};
 use crate::fabric::End;
 use crate::fabric::losses::{Losses, Lost};
 use crate::plan::Fault;
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 
-const TENDERMINT: Scenario = Scenario { protocol: Protocol::Tendermint, ..PLAIN };
+const TENDERMINT: Scenario = Scenario { protocol: EngineKind::Tendermint, ..PLAIN };
 
 /// Every scenario of Tendermint.
 pub(super) const ALL: &[Scenario] = &[

@@ -27,7 +27,7 @@ use super::random::Random;
 use conclave_engines::pbft::Pbft;
 use conclave_engines::raft::family::Family;
 use conclave_engines::tendermint::Tendermint;
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 
 /// The next move of a story.
 #[derive(Debug)]
@@ -65,12 +65,12 @@ pub enum Tell {
 
 impl Tell {
     /// Whether it makes a story for this protocol.
-    pub(crate) fn is_of(self, protocol: Protocol) -> bool {
+    pub(crate) fn is_of(self, protocol: EngineKind) -> bool {
         match self {
-            Self::Pbft(_) => protocol == Protocol::Pbft,
-            Self::Raft(_) => protocol == Protocol::Raft,
-            Self::Tendermint(_) => protocol == Protocol::Tendermint,
-            Self::Byzantine(..) => protocol != Protocol::Raft,
+            Self::Pbft(_) => protocol == EngineKind::Pbft,
+            Self::Raft(_) => protocol == EngineKind::Raft,
+            Self::Tendermint(_) => protocol == EngineKind::Tendermint,
+            Self::Byzantine(..) => protocol != EngineKind::Raft,
         }
     }
 

@@ -4,7 +4,7 @@ use super::choice::{Scenario, Space};
 use super::play;
 use crate::check::Violation;
 use crate::random::Random;
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -53,7 +53,7 @@ impl Found {
         self.findings.extend(other.findings);
     }
 
-    fn play(&mut self, protocol: Protocol, scenario: Scenario) {
+    fn play(&mut self, protocol: EngineKind, scenario: Scenario) {
         let outcome = play(protocol, &scenario, None);
         self.blocks += outcome.height;
         self.view = self.view.max(outcome.view);
@@ -76,7 +76,7 @@ impl Found {
 /// Runs scenarios until none is left or enough have failed. `progress` is called after each hundred, with the number of
 /// the last of them and the number of all.
 pub fn hunt(
-    protocol: Protocol,
+    protocol: EngineKind,
     space: &Space,
     which: Which,
     jobs: usize,

@@ -45,7 +45,7 @@ use conclave_engines::tendermint::Tendermint;
 use conclave_protocol::frames::client_wire::ClientFrame;
 use conclave_protocol::membership::{Genesis, Limits};
 use conclave_protocol::message::{Request, RequestBody, SignedRequest};
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use conclave_protocol::types::View;
 use conclave_protocol::wire;
 use std::cell::RefCell;
@@ -90,11 +90,11 @@ pub struct Outcome {
 /// # Panics
 /// If the protocol tolerates no liars.
 #[must_use]
-pub fn play(protocol: Protocol, scenario: &Scenario, trace: Option<Box<dyn Write>>) -> Outcome {
+pub fn play(protocol: EngineKind, scenario: &Scenario, trace: Option<Box<dyn Write>>) -> Outcome {
     match protocol {
-        Protocol::Pbft => play_with::<Pbft>(scenario, trace),
-        Protocol::Tendermint => play_with::<Tendermint>(scenario, trace),
-        Protocol::Raft => panic!("twins lie, and Raft tolerates no liars"),
+        EngineKind::Pbft => play_with::<Pbft>(scenario, trace),
+        EngineKind::Tendermint => play_with::<Tendermint>(scenario, trace),
+        EngineKind::Raft => panic!("twins lie, and Raft tolerates no liars"),
     }
 }
 
@@ -144,7 +144,7 @@ struct Stage<E: Simulated> {
     trace: Option<Shared>,
 }
 
-fn genesis(protocol: Protocol, scenario: &Scenario) -> Genesis {
+fn genesis(protocol: EngineKind, scenario: &Scenario) -> Genesis {
     let limits = Limits {
         checkpoint_interval: 16,
         window: 32,

@@ -5,7 +5,7 @@ use super::World;
 use crate::client::Client;
 use crate::engine::Simulated;
 use crate::node::Node;
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 
 /// The longest time for which a change may keep the ledger from growing while a request waits, microseconds.
 const PAUSE_MAX: u64 = 300_000;
@@ -35,7 +35,7 @@ impl<E: Simulated> World<E> {
         let term = self.nodes.iter().filter_map(Node::status).map(|status| status.view).max();
         // A leader that began to hand over has no lease for the rest of its term. A change of members can make it begin.
         let is_due =
-            E::PROTOCOL == Protocol::Raft && self.changing.is_none() && term > self.handed_over;
+            E::PROTOCOL == EngineKind::Raft && self.changing.is_none() && term > self.handed_over;
         if self.done && is_due && !self.had_lease {
             self.report("a leader at rest has a lease", "no replica had one".to_owned());
         }

@@ -8,7 +8,7 @@ use crate::plan::unequal::{
     DELAY, FAR_DELAY, NOMINATES_LATE, OVERLOAD_ENDS, OVERSEAS, RETURNS, SECOND, SETTLED,
     SLOW_BYTES_PER_MS, Unequal,
 };
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use std::ops::Range;
 
 /// The names of the properties.
@@ -126,9 +126,9 @@ impl<E: Simulated> World<E> {
     fn judge_waits(&mut self) {
         // In tenths of a message's time. A request may just miss a height of Tendermint.
         let tenths = match E::PROTOCOL {
-            Protocol::Raft => 45,
-            Protocol::Pbft => 57,
-            Protocol::Tendermint => 75,
+            EngineKind::Raft => 45,
+            EngineKind::Pbft => 57,
+            EngineKind::Tendermint => 75,
         };
         let busy_ms =
             self.median_wait_ms(0, OVERLOAD_ENDS + 3 * SECOND / 2..self.fabric.now - SECOND);

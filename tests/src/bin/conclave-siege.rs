@@ -4,7 +4,7 @@
 
 use clap::{Parser, Subcommand};
 use conclave_client::text::parse_duration;
-use conclave_protocol::protocols::{Algorithm, Protocol};
+use conclave_protocol::protocols::{EngineKind, Protocol};
 use conclave_tests::siege::{self, Flood, Order, Report, Station};
 use conclave_tests::traitor::Attack;
 use conclave_tests::{history, linearizable, print_line};
@@ -32,7 +32,7 @@ struct Arguments {
 struct Setting {
     /// pbft or tendermint with four replicas, or raft with three; raft only for kill, blackouts, pause, network, members and consortium
     #[arg(long, value_name = "NAME", default_value_t, global = true, value_parser = conclave_config::protocol::parse)]
-    protocol: Algorithm,
+    protocol: Protocol,
     /// How long to attack
     #[arg(long = "for", value_name = "TIME", default_value = "1m", value_parser = parse_duration, global = true)]
     time: Duration,
@@ -197,7 +197,7 @@ fn run(command: &Command, order: &Order) -> Result<Report, String> {
             | Command::Network { .. }
             | Command::Members
     );
-    if order.protocol.engine() == Protocol::Raft && !any_protocol {
+    if order.protocol.engine() == EngineKind::Raft && !any_protocol {
         return Err("this attack needs four replicas of pbft or tendermint".to_owned());
     }
     Ok(match command {

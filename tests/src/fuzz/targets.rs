@@ -12,7 +12,7 @@ use conclave_engines::byzantine::EngineConfig;
 use conclave_engines::engine::{DecodeContext, Effect, Engine, Input, JournalKey, Record};
 use conclave_engines::pbft::message::Message;
 use conclave_engines::pbft::{Pbft, Progress};
-use conclave_engines::verifier::Verifier;
+use conclave_engines::request_verifier::RequestVerifier;
 use conclave_ledger::ledger::StoredBlock;
 use conclave_ledger::state_sync::{TransferMessage, TransferRequest};
 use conclave_protocol::epoch_ends::EpochEnds;
@@ -28,7 +28,7 @@ use conclave_protocol::kv::{Transaction, call};
 use conclave_protocol::membership::Genesis;
 use conclave_protocol::message::{Batch, LedgerTip, SignedRequest};
 use conclave_protocol::outcome::Outcome;
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use conclave_protocol::receipt::Receipt;
 use conclave_protocol::statements::certificate::verify_commit_certificate;
 use conclave_protocol::statements::view_change::Sealed;
@@ -174,7 +174,7 @@ fn snapshot() -> Target {
 }
 
 fn replica() -> (Pbft, Vec<Effect<Message>>) {
-    let records: Vec<(JournalKey, Vec<u8>)> = journals::initial_records(Protocol::Pbft)
+    let records: Vec<(JournalKey, Vec<u8>)> = journals::initial_records(EngineKind::Pbft)
         .into_iter()
         .map(|Record { key, bytes, .. }| (key, bytes))
         .collect();
@@ -427,7 +427,7 @@ fn lease_votes() -> Target {
 
 /// Only the seeds are signed, although the verifier remembers their bundle.
 fn bundled_requests(maker: &Maker) -> Target {
-    let (genuine, cluster, verifier) = (maker.bundled(), maker.cluster, Verifier::default());
+    let (genuine, cluster, verifier) = (maker.bundled(), maker.cluster, RequestVerifier::default());
     let corpus = genuine.iter().map(wire::encode).collect();
     Target::new("bundled-request", corpus, move |input| {
         let Ok(request) = SignedRequest::decode(input, wire::FRAME_BYTES_MAX) else {
@@ -489,7 +489,7 @@ fn commit_certificates(maker: &Maker) -> Target {
 fn journal_records(maker: &Maker) -> Target {
     let message = |index: usize| Pbft::encode(&maker.messages()[index]);
     // The first byte of an input chooses the record's key in the journal, and the rest is the record.
-    let mut corpus: Vec<Vec<u8>> = journals::initial_records(Protocol::Pbft)
+    let mut corpus: Vec<Vec<u8>> = journals::initial_records(EngineKind::Pbft)
         .into_iter()
         .map(|record| [vec![0], record.bytes].concat())
         .collect();
@@ -498,7 +498,7 @@ fn journal_records(maker: &Maker) -> Target {
     corpus.push([vec![2], message(8)[4..].to_vec()].concat());
     corpus.push([vec![7], maker.batches()[1].bytes().to_vec()].concat());
     corpus.push([vec![9], wire::encode(&maker.committed(1, digest))].concat());
-    let initial: Vec<(JournalKey, Vec<u8>)> = journals::initial_records(Protocol::Pbft)
+    let initial: Vec<(JournalKey, Vec<u8>)> = journals::initial_records(EngineKind::Pbft)
         .into_iter()
         .map(|Record { key, bytes, .. }| (key, bytes))
         .collect();

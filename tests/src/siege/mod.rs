@@ -42,7 +42,7 @@ use crate::node::Node;
 use crate::recorder::Recorder;
 use crate::workload::{Acknowledged, Workload};
 use crate::{audit, linearizable, wait};
-use conclave_protocol::protocols::Algorithm;
+use conclave_protocol::protocols::Protocol;
 use std::fmt;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -61,7 +61,7 @@ const PROGRESS: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug)]
 pub struct Order {
     /// The protocol by which the replicas agree.
-    pub protocol: Algorithm,
+    pub protocol: Protocol,
     /// How long the cluster is disturbed.
     pub time: Duration,
     /// How long the undisturbed cluster is measured before that.
@@ -84,7 +84,7 @@ impl Default for Order {
     /// A siege of a few seconds, for tests.
     fn default() -> Self {
         Self {
-            protocol: Algorithm::Pbft,
+            protocol: Protocol::Pbft,
             time: Duration::from_secs(6),
             calm: Duration::from_secs(2),
             clients: 2,

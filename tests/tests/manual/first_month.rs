@@ -4,26 +4,26 @@
 use super::machines::Machines;
 use super::page;
 use super::tutorial::{adapted, between, follow};
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use conclave_tests::shell::Shell;
 use conclave_tests::wait;
 
 #[test]
 fn the_first_month_with_pbft() {
-    live_through(Protocol::Pbft);
+    live_through(EngineKind::Pbft);
 }
 
 #[test]
 fn the_first_month_with_tendermint() {
-    live_through(Protocol::Tendermint);
+    live_through(EngineKind::Tendermint);
 }
 
 #[test]
 fn the_first_month_with_raft() {
-    live_through(Protocol::Raft);
+    live_through(EngineKind::Raft);
 }
 
-fn live_through(protocol: Protocol) {
+fn live_through(protocol: EngineKind) {
     let days: [fn(&mut Month); 12] = [
         Month::work,
         Month::manage_clients,
@@ -49,17 +49,17 @@ fn live_through(protocol: Protocol) {
 }
 
 struct Month {
-    protocol: Protocol,
+    protocol: EngineKind,
     cluster: Machines,
     /// The revision at which the owners have compacted the store.
     compacted: u64,
 }
 
 impl Month {
-    fn found(protocol: Protocol, name: &str) -> Self {
+    fn found(protocol: EngineKind, name: &str) -> Self {
         let mut page = page("start/tutorial.md");
         // One cluster is founded the earlier way, so its clients are not in the genesis.
-        if protocol == Protocol::Tendermint {
+        if protocol == EngineKind::Tendermint {
             page =
                 page.replace(between(&page, "## 2.", "## 5."), include_str!("separate_files.md"));
         }
@@ -163,7 +163,7 @@ impl Month {
             )
         };
         self.server(2).attempt(&restore("old.key")).exits(3).says(&["a rotation has replaced"]);
-        if self.protocol == Protocol::Raft {
+        if self.protocol == EngineKind::Raft {
             self.server(2)
                 .attempt(&restore("new.key"))
                 .says(&["cannot return without its journal"]);
@@ -203,7 +203,7 @@ impl Month {
             .exits(4)
             .says(&["already done"]);
         self.settle();
-        self.pass("remove-replica 4", if self.protocol == Protocol::Raft { 3 } else { 4 });
+        self.pass("remove-replica 4", if self.protocol == EngineKind::Raft { 3 } else { 4 });
         self.pass("remove-organization Bank", 3);
     }
 
@@ -244,7 +244,7 @@ impl Month {
 
     fn prove_the_past(&self) {
         self.workstation(3).run("conclave --home client history Harbor/shipment/7 | grep Harbor");
-        if self.protocol != Protocol::Raft {
+        if self.protocol != EngineKind::Raft {
             self.workstation(3).run(
                 "conclave --home client receipt get Harbor/shipment/7 --out old.json
                 conclave --home client get Harbor/day --proof day.json

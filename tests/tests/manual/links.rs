@@ -7,7 +7,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The directories that refer to pages, beside those with a `Cargo.toml`. Others may hold a user's own files.
-const OTHER_DIRECTORIES: [&str; 6] = [".ci", ".config", ".github", "docs", "examples", "ops"];
+const OTHER_DIRECTORIES: [&str; 7] =
+    [".ci", ".config", ".github", "docs", "examples", "ops", "verifier"];
 
 /// Directories that tools fill.
 const GENERATED: [&str; 2] = ["target", "node_modules"];

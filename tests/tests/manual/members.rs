@@ -3,7 +3,7 @@
 use super::machines::Machines;
 use super::tutorial::{self, adapted, between, commands};
 use super::{page, sections};
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use conclave_tests::traitor::Attack;
 use conclave_tests::wait;
 use serde_json::Value;
@@ -11,7 +11,7 @@ use serde_json::Value;
 struct Reader(Machines);
 
 impl Reader {
-    fn new(protocol: Protocol) -> Self {
+    fn new(protocol: EngineKind) -> Self {
         Self(tutorial::follow(&adapted(&page("start/tutorial.md"), protocol, "trade-ledger")))
     }
 
@@ -59,7 +59,7 @@ fn every_procedure_of_the_page_has_a_test() {
 #[test]
 fn an_organization_joins_and_another_leaves() {
     assert_eq!(commands(between(&page("operate/members.md"), "## Join", "## Leave"), "Bank"), 6);
-    let mut reader = Reader::new(Protocol::Pbft);
+    let mut reader = Reader::new(EngineKind::Pbft);
     reader.0.workstations[0]
         .run("conclave-node join-file --make-key --key k --organization Eve --id 9 --host ::1 >eve.join
             conclave --home owner withdraw $(conclave --home owner propose add-replica eve.join --force)")
@@ -79,7 +79,7 @@ fn an_organization_joins_and_another_leaves() {
 
 #[test]
 fn a_replica_is_replaced() {
-    let mut reader = Reader::new(Protocol::Pbft);
+    let mut reader = Reader::new(EngineKind::Pbft);
     let owner = reader.members()[3]["owner"].clone();
     reader.follow("Replace a replica");
     reader.ends_with_voters(&[0, 1, 2, 4]);
@@ -91,7 +91,7 @@ fn a_replica_is_replaced() {
 
 #[test]
 fn a_raft_replica_that_lost_its_journal_is_replaced() {
-    let mut reader = Reader::new(Protocol::Raft);
+    let mut reader = Reader::new(EngineKind::Raft);
     reader.0.nodes[3].stop();
     reader.0.servers[3].run("rm -r replica/data");
     reader.follow("Replace a replica");
@@ -102,7 +102,7 @@ fn a_raft_replica_that_lost_its_journal_is_replaced() {
 
 #[test]
 fn a_replica_votes_with_its_rotated_key() {
-    let mut reader = Reader::new(Protocol::Pbft);
+    let mut reader = Reader::new(EngineKind::Pbft);
     let before = reader.members()[3]["key"].clone();
     reader.follow("Rotate a replica's key");
     assert_ne!(reader.members()[3]["key"], before);
@@ -113,7 +113,7 @@ fn a_replica_votes_with_its_rotated_key() {
 
 #[test]
 fn clients_organizations_limits_and_owners_change() {
-    let mut reader = Reader::new(Protocol::Pbft);
+    let mut reader = Reader::new(EngineKind::Pbft);
     reader.follow("Add and revoke clients");
     assert_eq!(reader.run("history Harbor/shop/opens")["versions"][0]["client_name"], "web shop");
     reader.0.workstations[1]
@@ -127,7 +127,7 @@ fn clients_organizations_limits_and_owners_change() {
 
 #[test]
 fn a_proven_liar_is_expelled() {
-    let mut reader = Reader::new(Protocol::Pbft);
+    let mut reader = Reader::new(EngineKind::Pbft);
     reader.0.nodes[3].stop();
     // This lie does not depend on who leads.
     let traitor =
@@ -178,7 +178,7 @@ fn a_proven_liar_is_expelled() {
 
 #[test]
 fn an_observer_follows_the_ledger_without_a_vote() {
-    let mut reader = Reader::new(Protocol::Pbft);
+    let mut reader = Reader::new(EngineKind::Pbft);
     reader.follow("Add an observer");
     reader.ends_with_voters(&[0, 1, 2, 3]);
     assert_eq!(reader.members()[4]["seat"], "observer");

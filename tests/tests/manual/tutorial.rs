@@ -2,14 +2,14 @@
 
 use super::machines::Machines;
 use super::page;
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use conclave_tests::shell::blocks;
 
 /// The page for another protocol and name.
-pub(super) fn adapted(page: &str, protocol: Protocol, name: &str) -> String {
+pub(super) fn adapted(page: &str, protocol: EngineKind, name: &str) -> String {
     let mut page =
         page.replace("--name trade-ledger", &format!("--name {name} --protocol {protocol}"));
-    if protocol == Protocol::Raft {
+    if protocol == EngineKind::Raft {
         page = page.replace(between(&page, "Anybody who has the genesis", "## 6."), "");
         page = page.replace(" --receipt exchange/receipt.json", "");
         page = page.replace("conclave-node init ", "conclave-node init --new-cluster ");

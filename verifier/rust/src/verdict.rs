@@ -1,6 +1,6 @@
 //! The sentence that a reader sees first. It has no word that a caller chose.
 
-use conclave_protocol::account::Effect;
+use conclave_protocol::receipt::description::Effect;
 use std::fmt;
 
 /// What a genuine file proves.

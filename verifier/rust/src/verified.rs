@@ -3,8 +3,8 @@
 use conclave_config::text::decode;
 use conclave_config::{Attribution, date};
 use conclave_crypto::Digest;
-use conclave_protocol::account::Account;
 use conclave_protocol::membership::{Genesis, Member};
+use conclave_protocol::receipt::description::Account;
 use conclave_protocol::receipt::{
     AnyReceipt, Demand, DemandError, EndorsedReceipt, Facts, RECEIPT_BYTES_MAX, ReceiptError,
     RequestFacts, SignerCount, ValueFacts,

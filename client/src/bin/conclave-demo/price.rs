@@ -6,7 +6,7 @@ use conclave_client::cli::for_demo::{Cluster, Contender, Deceit, Shape, Writers,
 use conclave_client::cli::output::Failure;
 use conclave_client::text::thousands;
 use conclave_protocol::frames::client_wire::NodeStatus;
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use conclave_protocol::quorum::Faults;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -42,8 +42,8 @@ impl Story {
             .step(slides::PRICE, "The same load where replicas may crash, but must not lie")
             .await?;
         let _paused = self.traffic.pause().await;
-        let (mut clusters, mut contenders) = (Vec::new(), Protocol::ALL.map(unmeasured).to_vec());
-        for (at, protocol) in Protocol::ALL.into_iter().enumerate() {
+        let (mut clusters, mut contenders) = (Vec::new(), EngineKind::ALL.map(unmeasured).to_vec());
+        for (at, protocol) in EngineKind::ALL.into_iter().enumerate() {
             contenders[at].pending = Some("32 writers are at work…");
             self.stage.compare(&contenders);
             let (cluster, measured) = self.measure(protocol).await?;
@@ -66,7 +66,7 @@ impl Story {
     }
 
     /// Starts a cluster in which one replica may fail, and measures it under load.
-    async fn measure(&mut self, protocol: Protocol) -> Result<(Cluster, Contender), Failure> {
+    async fn measure(&mut self, protocol: EngineKind) -> Result<(Cluster, Contender), Failure> {
         let replicas = unmeasured(protocol).replicas;
         let directory = self.directory.join(protocol.name());
         std::fs::create_dir_all(&directory)
@@ -250,7 +250,7 @@ impl Story {
     }
 }
 
-fn unmeasured(protocol: Protocol) -> Contender {
+fn unmeasured(protocol: EngineKind) -> Contender {
     Contender {
         protocol: protocol.title(),
         tolerates_lies: Faults::tolerated_by(protocol.name()).replicas_may_lie(),

@@ -7,7 +7,7 @@ use conclave_client::text::thousands;
 use conclave_config::ExitCode;
 use conclave_config::home::bytes_below;
 use conclave_protocol::frames::client_wire::NodeStatus;
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -30,7 +30,7 @@ pub(super) const LOAD_AFTER: Duration = Duration::from_millis(1500);
 pub(super) struct Story {
     pub(super) binary: PathBuf,
     pub(super) directory: PathBuf,
-    pub(super) protocol: Protocol,
+    pub(super) protocol: EngineKind,
     pub(super) fast: bool,
     pub(super) stage: Stage,
     /// The organization of each of the cluster's clients. The newcomer takes the liar's place.
@@ -42,7 +42,7 @@ pub(super) struct Story {
 }
 
 impl Story {
-    pub(super) fn new(binary: &Path, directory: &Path, protocol: Protocol, fast: bool) -> Self {
+    pub(super) fn new(binary: &Path, directory: &Path, protocol: EngineKind, fast: bool) -> Self {
         let stage = Stage::new(18);
         Self {
             binary: binary.to_path_buf(),

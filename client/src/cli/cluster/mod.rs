@@ -11,7 +11,7 @@ use conclave_client_lib::Client;
 use conclave_config::ExitCode;
 use conclave_config::home::client_config::ClientHome;
 use conclave_protocol::frames::client_wire::NodeStatus;
-use conclave_protocol::protocols::Algorithm;
+use conclave_protocol::protocols::Protocol;
 use conclave_protocol::version::ClusterVersion;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -43,7 +43,7 @@ pub struct Shape<'a> {
     /// The cluster's name.
     pub name: &'a str,
     /// The protocol by which the replicas agree.
-    pub protocol: Algorithm,
+    pub protocol: Protocol,
     /// The number of replicas.
     pub replicas: usize,
     /// The first is an admin, the others are writers.

@@ -5,7 +5,7 @@ use conclave_client_lib::internal::ReplicaStatus;
 use conclave_client_lib::text::shown;
 use conclave_config::{ExitCode, date};
 use conclave_protocol::frames::client_wire::{LastSuspicion, NodeStatus};
-use conclave_protocol::protocols::Algorithm;
+use conclave_protocol::protocols::Protocol;
 use conclave_protocol::quorum::Quorums;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -36,7 +36,7 @@ impl Status {
         let (rows, sizes) = (&survey.rows, survey.sizes);
         match common.format(Format::Table) {
             Format::Simple | Format::Table => {
-                table(rows, sizes, Algorithm::of(client.genesis()).view_or_term()).print()?;
+                table(rows, sizes, Protocol::of(client.genesis()).view_or_term()).print()?;
                 print(survey.text().as_bytes())?;
                 print(
                     String::from_iter(

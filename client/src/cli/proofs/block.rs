@@ -3,9 +3,9 @@
 use clap::Args;
 use conclave_client_lib::browse::{Block, BlockRequest, BrowseError, Browser, Signer};
 use conclave_config::{Attribution, ExitCode, date};
-use conclave_protocol::account::Account;
 use conclave_protocol::membership::Genesis;
 use conclave_protocol::outcome::Outcome;
+use conclave_protocol::receipt::description::Account;
 use conclave_protocol::types::Sequence;
 use conclave_protocol::wire;
 use serde::{Serialize, Serializer};

@@ -2,7 +2,7 @@
 
 use conclave_config::ExitCode;
 use conclave_config::program::streams::open_input;
-use conclave_protocol::account::quoted;
+use conclave_protocol::receipt::description::quoted;
 use conclave_verdict::{NO_MENTION, Verified, Words};
 use data_encoding::HEXLOWER;
 use serde::Serialize;

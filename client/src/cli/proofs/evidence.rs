@@ -12,7 +12,7 @@ use conclave_config::{Attribution, ExitCode, genesis};
 use conclave_protocol::epoch_chain::EpochChain;
 use conclave_protocol::evidence::{Accusation, EVIDENCE_BYTES_MAX, EvidenceFile, Proven};
 use conclave_protocol::membership::Genesis;
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -161,7 +161,7 @@ pub fn check(path: &Path, genesis: &Genesis) -> Result<Proven, Failure> {
 
 fn as_json(genesis: &Genesis, Proven { culprit, accusation }: &Proven) -> Value {
     let Accusation { epoch, kind, subject, .. } = accusation;
-    let protocol = Protocol::of(genesis);
+    let protocol = EngineKind::of(genesis);
     let mut json = Attribution::of(culprit, genesis).to_json();
     json["proven"] = true.into();
     json["verdict"] = accusation.verdict().name().into();
@@ -188,7 +188,7 @@ fn table(genesis: &Genesis, Proven { culprit, accusation }: &Proven) -> Table {
     table.row(["organization".to_owned(), organization]);
     table.row(["replica".to_owned(), culprit.id.to_string()]);
     table.row(["key".to_owned(), culprit.key.to_string()]);
-    table.row(["signed".to_owned(), Protocol::of(genesis).statement(accusation)]);
+    table.row(["signed".to_owned(), EngineKind::of(genesis).statement(accusation)]);
     table.row(["verdict".to_owned(), verdict]);
     table
 }
@@ -209,7 +209,7 @@ fn accused<'a>(
 async fn ask(common: &Common) -> Result<ExitCode, Failure> {
     let client = common.connect()?;
     require_proofs(client.genesis(), "evidence")?;
-    let protocol = Protocol::of(client.genesis());
+    let protocol = EngineKind::of(client.genesis());
     let rows = client.status_from_afar(common.timeout().unwrap_or(STATUS_TIMEOUT)).await;
     client.close().await;
     let rows = rows?;
@@ -287,7 +287,7 @@ fn list_files(
     })?;
     let genesis = genesis::load(&genesis)?;
     require_proofs(&genesis, "evidence")?;
-    let protocol = Protocol::of(&genesis);
+    let protocol = EngineKind::of(&genesis);
     let mut paths = Vec::new();
     match std::fs::read_dir(&files) {
         Ok(entries) => {

@@ -2,8 +2,8 @@
 
 use conclave_client_lib::text::{thousands, to_base64};
 use conclave_config::date;
-use conclave_protocol::account::{self, Account};
 use conclave_protocol::call_json::{bytes, merged};
+use conclave_protocol::receipt::description::{self, Account};
 use conclave_protocol::receipt::{Facts, RequestFacts, ValueFacts};
 use conclave_verdict::{Place, Verified};
 use data_encoding::HEXLOWER;
@@ -187,7 +187,7 @@ impl Rows {
                     format!("{length} bytes with the SHA-256 {hash}; -w json prints them"),
                 );
             }
-            Ok(text) => self.add(name, account::quoted(text)),
+            Ok(text) => self.add(name, description::quoted(text)),
             Err(_) => self.add(&format!("{name} in base64"), to_base64(bytes)),
         }
     }

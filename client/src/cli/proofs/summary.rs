@@ -1,5 +1,5 @@
 //! The fields `compares`, `succeeded` and `results`: the operations of a request that ran, with their results. Scripts read them.
-//! The [`Account`](conclave_protocol::account::Account) beside them has everything.
+//! The [`Account`](conclave_protocol::receipt::description::Account) beside them has everything.
 
 use conclave_protocol::applications::Write;
 use conclave_protocol::call_json::{self, bytes, merged};

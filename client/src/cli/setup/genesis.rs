@@ -8,7 +8,7 @@ use conclave_config::genesis::warnings::warnings;
 use conclave_config::home::first_homes;
 use conclave_config::home::members_file::MembersFile;
 use conclave_config::program::command_line::on_disk;
-use conclave_protocol::protocols::Algorithm;
+use conclave_protocol::protocols::Protocol;
 use serde_json::json;
 use std::path::PathBuf;
 
@@ -40,7 +40,7 @@ struct Assemble {
     name: String,
     /// How the replicas agree: pbft, tendermint, raft, paxos, vsr or zab
     #[arg(long, default_value_t, value_name = "NAME", value_parser = conclave_config::protocol::parse)]
-    protocol: Algorithm,
+    protocol: Protocol,
     /// Sets a limit; repeat it for several
     #[arg(long, value_name = "NAME=VALUE")]
     limit: Vec<String>,

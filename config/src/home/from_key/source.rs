@@ -20,7 +20,7 @@ use crate::home::node_config::{self, NodeConfig};
 use crate::home::{self, FirstOwner, InitOptions, NewReplica, replica_keys};
 use conclave_crypto::SecretKey;
 use conclave_protocol::membership::{Genesis, Member};
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use conclave_protocol::version::ClusterVersion;
 use conclave_system::lock::DirectoryLock;
 use std::path::{Path, PathBuf};
@@ -73,7 +73,7 @@ impl Source {
         }
         let id = self.entry()?.0.id;
         require_no_data(home)?;
-        if !Protocol::of(&self.genesis).rejoins() {
+        if !EngineKind::of(&self.genesis).rejoins() {
             let message = format!(
                 "the volume is empty, and replica {id} cannot return without its journal; replace it with `conclave propose \
                  add-replica --replaces {id}`, or only if it has never run, type `conclave-node prepare --first-start`"

@@ -7,9 +7,9 @@
 use super::accusing::two_values;
 use super::message::Shared;
 use super::{Core, Hooks, record};
+use crate::early_checkpoints::idle_mark_pause_ms;
 use crate::engine::{Effect, Reject, To};
-use crate::installation::Installation;
-use crate::marks::idle_mark_pause_ms;
+use crate::state_transfer_policy::StateTransferPolicy;
 use conclave_crypto::signature::Signed;
 use conclave_crypto::{mistake, reached};
 use conclave_protocol::decision::Checkpointed;
@@ -45,7 +45,7 @@ pub(crate) struct Checkpoints {
     marked_ms: u64,
     /// How many such batches the ledger executed without a checkpoint.
     marks_in_vain: u32,
-    pub(super) installation: Installation,
+    pub(super) installation: StateTransferPolicy,
     diverged: bool,
     /// The highest checkpoint of this ledger that was reported as disputed since the start.
     pub(super) disputed: Sequence,

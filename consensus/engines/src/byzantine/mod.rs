@@ -41,12 +41,12 @@ mod forks;
 mod learned_timeout;
 mod left_behind;
 pub mod message;
+mod non_voters;
 mod probe;
 mod progress;
 mod reconfiguration;
 mod record;
 mod recovery;
-mod seats;
 mod switch;
 
 use self::catch_up::CatchUp;
@@ -59,12 +59,11 @@ use self::fetcher::Fetcher;
 use self::learned_timeout::LearnedTimeout;
 use self::message::{Decided, Report, Shared};
 use self::probe::Probe;
-use self::seats::Seats;
 use self::switch::Switching;
-use super::verifier::Verifier;
+use crate::early_checkpoints::Marks;
 use crate::engine::{After, DecodeContext, Effect, Engine, JournalKey, Record, Reject, To};
 use crate::links::Links;
-use crate::marks::Marks;
+use crate::request_verifier::RequestVerifier;
 use crate::requests::{Pace, RequestQueue};
 use crate::round_trips::RoundTrips;
 use conclave_crypto::digest::Digest;
@@ -82,6 +81,7 @@ use conclave_protocol::response_time::timeout_at_distance_ms;
 use conclave_protocol::roster::Roster;
 use conclave_protocol::statements::certificate::{CommitCertificate, Keys};
 use conclave_protocol::types::{Epoch, ReplicaId, Sequence, Timestamp};
+use non_voters::Seats;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -213,7 +213,7 @@ pub(crate) struct Core<E: Hooks> {
     pub(crate) id: ReplicaId,
     pub(crate) key: Arc<SecretKey>,
     pub(crate) cluster: Digest,
-    verifier: Arc<Verifier>,
+    verifier: Arc<RequestVerifier>,
     pub(crate) checked_votes: Arc<CheckedVotes>,
     /// The ledger's newest roster. It may be of an earlier or a later epoch than the engine.
     pub(crate) roster: Arc<Roster>,

@@ -8,15 +8,15 @@ use super::checkpoint::Checkpoints;
 use super::deliver::Backlog;
 use super::epoch::Epochs;
 use super::learned_timeout::LearnedTimeout;
+use super::non_voters::Seats;
 use super::record::{self, Initial, Marker};
-use super::seats::Seats;
 use super::switch::Switching;
 use super::{Core, Due, Hooks};
+use crate::early_checkpoints::Marks;
 use crate::engine::{Effect, JournalKey};
 use crate::journaled::{Journaled, JournaledBatch};
-use crate::marks::Marks;
+use crate::request_verifier::RequestVerifier;
 use crate::requests::RequestQueue;
-use crate::verifier::Verifier;
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::{mistake, reached};
 use conclave_protocol::epoch_ends::EpochEnds;
@@ -161,7 +161,7 @@ impl<E: Hooks> Core<E> {
             id,
             key,
             cluster: genesis.cluster(),
-            verifier: Arc::new(Verifier::default()),
+            verifier: Arc::new(RequestVerifier::default()),
             checked_votes: Arc::default(),
             membership: Arc::new(genesis.membership.clone()),
             keys: Arc::new(keys_of(&genesis.membership)?),

@@ -85,18 +85,18 @@ use self::log::Log;
 use self::message::{Append, Entry, Message};
 use self::peers::Peers;
 use self::proposing::{CHECKPOINTS_BEHIND_MAX, UNEXECUTED_MAX};
-use super::verifier::Verifier;
 use crate::checkpoint_lag::CheckpointLag;
 use crate::downlink::Downlink;
+use crate::early_checkpoints::Marks;
 use crate::engine::{
     After, DecodeContext, Effect, Engine, Input, JournalKey, Record, Reject, SlotStep, StepKind,
     To, ViewStep,
 };
-use crate::installation::Installation;
 use crate::links::Links;
-use crate::marks::Marks;
+use crate::request_verifier::RequestVerifier;
 use crate::requests::RequestQueue;
 use crate::round_trips::RoundTrips;
+use crate::state_transfer_policy::StateTransferPolicy;
 use crate::successors::Successors;
 use conclave_crypto::digest::Digest;
 use conclave_protocol::candidacy::{Candidacy, TransferRefusal};
@@ -136,7 +136,7 @@ pub struct Raft {
     roster: Arc<Roster>,
     /// The voters of the ledger's epoch.
     membership: Arc<Membership>,
-    verifier: Arc<Verifier>,
+    verifier: Arc<RequestVerifier>,
     manner: Manner,
 
     // Persistent state on all servers (Figure 2).
@@ -165,7 +165,7 @@ pub struct Raft {
     successors: Successors,
     checkpoints: Checkpoints,
     checkpoint_lag: CheckpointLag,
-    installation: Installation,
+    installation: StateTransferPolicy,
     queue: RequestQueue,
     consenting: Consenting,
     /// Followers that had less than they acknowledged while this replica led.

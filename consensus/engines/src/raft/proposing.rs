@@ -3,8 +3,8 @@
 use super::message::{Entry, Message, change_of};
 use super::rules::bytes;
 use super::{Raft, Role};
+use crate::early_checkpoints::idle_mark_pause_ms;
 use crate::engine::{After, Effect, Reject, To};
-use crate::marks::idle_mark_pause_ms;
 use crate::requests::{self, Offered, Origin};
 use conclave_protocol::decision::Committed;
 use conclave_protocol::message::{Batch, SignedRequest};

@@ -13,11 +13,11 @@ use super::proposing::{CHECKPOINTS_BEHIND_MAX, KEPT_BYTES_MAX};
 use super::record::{self, Initial, ReplicaList, TermAndVote};
 use super::{Raft, RaftConfig};
 use crate::checkpoint_lag::CheckpointLag;
+use crate::early_checkpoints::Marks;
 use crate::engine::{Effect, JournalKey, Record};
-use crate::installation::Installation;
-use crate::marks::Marks;
+use crate::request_verifier::RequestVerifier;
 use crate::requests::RequestQueue;
-use crate::verifier::Verifier;
+use crate::state_transfer_policy::StateTransferPolicy;
 use conclave_protocol::configuration::Configuration;
 use conclave_protocol::membership::Genesis;
 use conclave_protocol::message::LedgerTip;
@@ -208,7 +208,7 @@ impl Raft {
             cluster: genesis.cluster(),
             roster: Arc::new(roster),
             membership: Arc::new(tip.membership.clone()),
-            verifier: Arc::new(Verifier::trusting()),
+            verifier: Arc::new(RequestVerifier::trusting()),
             manner,
             term: term_and_vote.term,
             vote: term_and_vote.vote,
@@ -226,7 +226,7 @@ impl Raft {
             following: Following::default(),
             fetching: Fetching::default(),
             checkpoints: Checkpoints::recovered(base, tip.checkpoint.as_ref()),
-            installation: Installation::default(),
+            installation: StateTransferPolicy::default(),
             queue: RequestQueue::new(),
             consenting: Consenting::default(),
             lost_entries: BTreeSet::new(),

@@ -3,9 +3,9 @@
 
 use super::{Accusation, Subject, kind_name};
 use crate::kind;
-use crate::protocols::Protocol;
+use crate::protocols::EngineKind;
 
-impl Protocol {
+impl EngineKind {
     /// Its name for a kind of signed message.
     #[must_use]
     pub fn message_name(self, kind: u8) -> &'static str {
@@ -53,10 +53,10 @@ mod tests {
         };
         let (vote, checkpoint) = (accusation(kind::PREPARE), accusation(kind::CHECKPOINT));
         assert_eq!(
-            Protocol::Tendermint.statement(&vote),
+            EngineKind::Tendermint.statement(&vote),
             "two different PREVOTEs at height 7 in round 2, epoch 1"
         );
-        assert_eq!(Protocol::Pbft.statement(&vote), vote.to_string());
-        assert_eq!(Protocol::Tendermint.statement(&checkpoint), checkpoint.to_string());
+        assert_eq!(EngineKind::Pbft.statement(&vote), vote.to_string());
+        assert_eq!(EngineKind::Tendermint.statement(&checkpoint), checkpoint.to_string());
     }
 }

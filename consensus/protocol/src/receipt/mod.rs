@@ -25,6 +25,7 @@ pub mod application_words;
 pub mod call_words;
 mod certified;
 mod demand;
+pub mod description;
 mod disclosure;
 mod endorsed;
 mod error;

@@ -23,7 +23,7 @@ use conclave_ledger::executor::Replay;
 use conclave_ledger::ledger::{Chain, StoredBlock};
 use conclave_protocol::membership::Genesis;
 use conclave_protocol::message::BlockHeader;
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use conclave_protocol::types::Sequence;
 use serde_json::json;
 use std::io::{BufReader, Write};
@@ -49,7 +49,7 @@ pub(super) fn run(
         .and_then(|it| Utf8Text::new(it, None))
         .map_err(|error| unreadable(export, &error))?;
     let mut lines = Lines::new(BufReader::new(file), LINE_BYTES_MAX);
-    let protocol = Protocol::of(&genesis);
+    let protocol = EngineKind::of(&genesis);
     let cluster = genesis.cluster();
     let commits =
         |members: &_, committed: &_| protocol.verify_certificate(&cluster, members, committed);
@@ -140,7 +140,7 @@ fn unreadable(export: &Path, error: &std::io::Error) -> CommandError {
 struct Audit<'a> {
     genesis: &'a Genesis,
     cluster: Digest,
-    protocol: Protocol,
+    protocol: EngineKind,
     chain: Chain<'a>,
     replay: Replay<RocksStorage, Machine>,
     keys: KeyCache,

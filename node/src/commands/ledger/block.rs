@@ -17,7 +17,7 @@ use conclave_protocol::message::{
     BlockHeader, BlockResult, Change, CheckpointCertificate, RequestBody, SignedRequest,
 };
 use conclave_protocol::outcome::Outcome;
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use conclave_protocol::table::Table;
 use conclave_protocol::types::Sequence;
 use conclave_protocol::wire;
@@ -139,14 +139,14 @@ pub(super) struct Block {
     header: BlockHeader,
     stored: Option<StoredBlock>,
     checkpoint: Option<CheckpointCertificate>,
-    protocol: Protocol,
+    protocol: EngineKind,
 }
 
 impl Block {
     pub(super) fn new(
         block: StoredBlock,
         checkpoint: Option<CheckpointCertificate>,
-        protocol: Protocol,
+        protocol: EngineKind,
     ) -> Self {
         Self { header: block.header.clone(), stored: Some(block), checkpoint, protocol }
     }
@@ -155,7 +155,7 @@ impl Block {
         storage: &Ledger,
         at: Sequence,
         stable: Option<&CheckpointCertificate>,
-        protocol: Protocol,
+        protocol: EngineKind,
     ) -> Result<Option<Self>, CommandError> {
         let Some(header) = header(storage, at).map_err(unreadable)? else { return Ok(None) };
         let checkpoint = certificate(storage, &header, stable).map_err(unreadable)?;

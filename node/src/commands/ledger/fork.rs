@@ -79,7 +79,7 @@ fn why_unproven(
             )
         }
         Some(_) => {
-            let view = conclave_protocol::protocols::Algorithm::of(&home.genesis).view_or_term();
+            let view = conclave_protocol::protocols::Protocol::of(&home.genesis).view_or_term();
             format!(
                 "block {height} was decided in two {view}s, and a correct replica may vote in each"
             )

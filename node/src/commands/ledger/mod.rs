@@ -34,7 +34,7 @@ use conclave_config::{ConfigError, ExitCode, genesis};
 use conclave_crypto::digest::Digest;
 use conclave_ledger::storage::Storage;
 use conclave_protocol::membership::Genesis;
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use conclave_protocol::table::{StorageError, Table};
 use conclave_protocol::types::{ReplicaId, Sequence};
 use serde_json::Value;
@@ -225,7 +225,7 @@ pub(super) struct Home {
     /// Whether a process had the ledger open when the command began.
     pub(super) is_running: bool,
     pub(super) genesis: Genesis,
-    pub(super) protocol: Protocol,
+    pub(super) protocol: EngineKind,
     pub(super) resources: SharedResources,
 }
 
@@ -249,7 +249,7 @@ impl Home {
             is_running: holder(&Kind::Ledger.directory(&config.data)).is_some(),
             http_address: config.http_address,
             data: config.data,
-            protocol: Protocol::of(&genesis),
+            protocol: EngineKind::of(&genesis),
             resources: SharedResources::new(config.block_cache_mb, config.write_buffer_mb),
             genesis,
         })

@@ -19,7 +19,7 @@ use conclave_engines::{pbft, tendermint};
 use conclave_ledger::state_sync::TransferMessage;
 use conclave_protocol::frames::page_wire::PageReply;
 use conclave_protocol::frames::read_batch::{ReadBatch, Results};
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use conclave_protocol::types::{ReplicaId, Sequence};
 use conclave_protocol::wire;
 use serde::Serialize;
@@ -114,7 +114,7 @@ impl Adversary for Splicer {
     ) -> bool {
         let proofs =
             message.map(|it| self.splices.memory.count(context, from, it)).unwrap_or_default();
-        if context.protocol == Protocol::Tendermint {
+        if context.protocol == EngineKind::Tendermint {
             self.relay::<tendermint::message::Message>(context, frame, &proofs);
         } else {
             self.relay::<pbft::message::Message>(context, frame, &proofs);

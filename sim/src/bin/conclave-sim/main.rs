@@ -3,7 +3,7 @@
 use clap::{Parser, Subcommand};
 use conclave_config::print_line;
 use conclave_config::program::output;
-use conclave_protocol::protocols::{Algorithm, Protocol};
+use conclave_protocol::protocols::{EngineKind, Protocol};
 use conclave_sim::adversary::{self, catalogue};
 use conclave_sim::application::Workload;
 use conclave_sim::check::Violation;
@@ -103,7 +103,7 @@ enum Command {
         only: Option<&'static Mistake>,
         /// Only the mistakes that are searched for with this protocol
         #[arg(long, conflicts_with = "only", value_parser = conclave_config::protocol::parse)]
-        protocol: Option<Algorithm>,
+        protocol: Option<Protocol>,
         /// Only one of several equal parts of the mistakes, such as 3/8
         #[arg(long, value_name = "K/N", conflicts_with = "only")]
         part: Option<Part>,
@@ -141,7 +141,7 @@ enum Command {
 struct Twins {
     /// The protocol of the replicas: pbft or tendermint
     #[arg(long, default_value_t, value_parser = byzantine)]
-    protocol: Protocol,
+    protocol: EngineKind,
     /// How many replicas
     #[arg(long, default_value_t = 4)]
     replicas: u16,
@@ -175,7 +175,7 @@ struct Setting {
     replicas: Option<u16>,
     /// The protocol of the replicas
     #[arg(long, default_value_t, value_parser = conclave_config::protocol::parse)]
-    protocol: Algorithm,
+    protocol: Protocol,
     /// Who attacks: the name of an attack, `random` or `none`
     #[arg(long, default_value = "random", value_parser = attackers)]
     attack: Attackers,
@@ -294,8 +294,9 @@ fn attackers(text: &str) -> Result<Attackers, String> {
     }
 }
 
-fn byzantine(text: &str) -> Result<Protocol, String> {
-    let protocol = text.parse().ok().filter(|protocol| *protocol != Protocol::Raft);
+fn byzantine(text: &str) -> Result<EngineKind, String> {
+    let protocol =
+        Protocol::named(text).map(Protocol::engine).filter(|engine| *engine != EngineKind::Raft);
     protocol.ok_or_else(|| "twins lie, which only pbft and tendermint tolerate".to_owned())
 }
 
@@ -672,7 +673,7 @@ fn report(found: &Found, order: &Hunt, setting: &Setting) -> ExitCode {
     missing.retain(|mark| setting.protocol.relative().is_some() || !mark.is_of_relatives());
     // The marks that all protocols share are listed with PBFT's.
     let among =
-        if setting.protocol.engine() == Protocol::Pbft { "" } else { " of this protocol's own" };
+        if setting.protocol.engine() == EngineKind::Pbft { "" } else { " of this protocol's own" };
     print_line!("{} marks reached, {}{among} never", found.coverage.reached().len(), missing.len());
     // Most marks need agreement.
     for mark in missing.iter().filter(|_| !setting.requests) {

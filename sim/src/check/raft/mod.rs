@@ -159,8 +159,8 @@ impl Acknowledged {
 #[cfg(test)]
 mod testing {
     use super::*;
+    use conclave_engines::durability_gate::{JournalWrite, WriteNumber};
     use conclave_engines::engine::Record;
-    use conclave_engines::replica::{JournalWrite, WriteNumber};
 
     /// Returns a write of entries with these terms from this index on, and of the index at which the log ends.
     pub(super) fn entries(first: u64, terms: &[u64]) -> JournalWrite {

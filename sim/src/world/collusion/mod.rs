@@ -29,7 +29,7 @@ use crate::random::Random;
 use conclave_protocol::decision::Committed;
 use conclave_protocol::membership::{Genesis, Limits};
 use conclave_protocol::message::{Batch, Request, RequestBody, SignedRequest};
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use conclave_protocol::statements::certificate::{CommitCertificate, Statement};
 use conclave_protocol::types::{ReplicaId, View};
 use conclave_protocol::{kind, wire};
@@ -82,7 +82,7 @@ fn collude<E: Simulated>(network: &mut Network<E>, colluders: u16, mut random: R
     network.run_for(3_500_000);
 }
 
-fn genesis(protocol: Protocol, random: &mut Random) -> Genesis {
+fn genesis(protocol: EngineKind, random: &mut Random) -> Genesis {
     let interval = *random.pick(&[4, 8]);
     let limits = Limits {
         checkpoint_interval: interval,

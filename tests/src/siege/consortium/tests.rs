@@ -5,7 +5,7 @@ use super::member::Role;
 use super::world::{CARRIER, HARBOR, INSURER, SEALED_MARKER, World};
 use super::{Order, Verdict, checks, consortium, judge, run};
 use crate::seed;
-use conclave_protocol::protocols::Algorithm;
+use conclave_protocol::protocols::Protocol;
 use std::time::Duration;
 
 /// Other tests keep the processors and the disk busy.
@@ -26,21 +26,21 @@ fn a_consortium_works_for_a_minute_and_each_check_notices_its_fault() {
 
 #[test]
 fn a_consortium_keeps_working_with_pbft() {
-    keeps_working(Algorithm::Pbft, 2);
+    keeps_working(Protocol::Pbft, 2);
 }
 
 #[test]
 fn a_consortium_keeps_working_with_tendermint() {
-    keeps_working(Algorithm::Tendermint, 3);
+    keeps_working(Protocol::Tendermint, 3);
 }
 
 #[test]
 fn a_consortium_keeps_working_with_raft() {
-    keeps_working(Algorithm::Raft, 4);
+    keeps_working(Protocol::Raft, 4);
 }
 
 /// The three protocols share ten minutes.
-fn keeps_working(protocol: Algorithm, factor: u64) {
+fn keeps_working(protocol: Protocol, factor: u64) {
     let seed = seed().wrapping_mul(factor);
     let order = Order { protocol, seed, time: Duration::from_secs(200), ..Order::default() };
     println!("{}", consortium(&order, SLACK));

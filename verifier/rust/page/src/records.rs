@@ -2,12 +2,12 @@
 
 use conclave_config::date;
 use conclave_crypto::envelope::Envelope;
-use conclave_protocol::account::{self, Account, Effect};
 use conclave_protocol::applications::{Answer, Kind, Request};
 use conclave_protocol::json_fields::{self, Lists};
 use conclave_protocol::key_changes::{KeyChange, changes};
 use conclave_protocol::lock::VerifiedToken;
 use conclave_protocol::outcome::Outcome;
+use conclave_protocol::receipt::description::{self, Account, Effect};
 use conclave_protocol::receipt::{Facts, Receipt, RequestFacts, ValueFacts};
 use conclave_verdict::{Place, Verdict, Verified};
 use serde_json::value::RawValue;
@@ -58,7 +58,7 @@ pub(crate) fn of(
     let mut records = draft.records;
     records.account += &format!("block: {}\n", place.hash);
     for signer in verified.signers() {
-        records.account += &format!("attested by: {}\n", account::quoted(&signer.to_string()));
+        records.account += &format!("attested by: {}\n", description::quoted(&signer.to_string()));
     }
     records
 }
@@ -257,7 +257,7 @@ fn shown(value: &[u8]) -> Line {
             let text = serde_json::from_str::<String>(field.get());
             fields.push([
                 visible(path),
-                text.map_or_else(|_| visible(field.get()), |it| cut(account::quoted(&it))),
+                text.map_or_else(|_| visible(field.get()), |it| cut(description::quoted(&it))),
             ]);
         }
     });

@@ -1,6 +1,6 @@
 //! What the page draws. It keeps three voices apart: its own, the names of organizations, and text that anybody may have chosen.
 
-use conclave_protocol::account;
+use conclave_protocol::receipt::description;
 use data_encoding::BASE64;
 use serde::Serialize;
 
@@ -80,12 +80,12 @@ pub(crate) fn quoted(bytes: impl AsRef<[u8]>) -> Span {
 /// Bytes in a form that no other bytes have.
 pub(crate) fn literal(bytes: &[u8]) -> String {
     str::from_utf8(bytes)
-        .map_or_else(|_| format!("base64 {}", BASE64.encode(bytes)), account::quoted)
+        .map_or_else(|_| format!("base64 {}", BASE64.encode(bytes)), description::quoted)
 }
 
 /// The start of a text, escaped like a quoted one but without the marks.
 pub(crate) fn visible(text: &str) -> String {
-    let quoted = account::quoted(text);
+    let quoted = description::quoted(text);
     cut(quoted[1..quoted.len() - 1].to_owned())
 }
 

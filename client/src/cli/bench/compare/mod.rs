@@ -13,7 +13,7 @@ mod summary;
 mod turn;
 
 use conclave_config::{ExitCode, shell_word};
-use conclave_protocol::protocols::Algorithm;
+use conclave_protocol::protocols::Protocol;
 use conclave_protocol::quorum::Faults;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::json;
@@ -90,7 +90,7 @@ pub(super) async fn run(
 /// Measures each side with each number of clients. The cluster that had `--clients` then loses its leader.
 async fn turns(
     bench: &Bench,
-    protocols: &[Algorithm],
+    protocols: &[Protocol],
     binary: &Path,
     runner: &Runner,
     missing: &mut Vec<String>,
@@ -126,7 +126,7 @@ async fn turns(
 
 /// Measures a decision of each side at each size. Once is enough, since the counts do not depend on the machine's speed.
 async fn decisions(
-    protocols: &[Algorithm],
+    protocols: &[Protocol],
     binary: &Path,
     runner: &Runner,
     missing: &mut Vec<String>,
@@ -162,8 +162,8 @@ fn progress(runs: u64) -> ProgressBar {
     progress
 }
 
-fn sides(protocols: &[Algorithm], faults: usize) -> Vec<Side> {
-    let side = |(protocol, which): (&Algorithm, &str)| {
+fn sides(protocols: &[Protocol], faults: usize) -> Vec<Side> {
+    let side = |(protocol, which): (&Protocol, &str)| {
         let is_alone = protocols.iter().filter(|other| *other == protocol).count() == 1;
         Side {
             label: if is_alone { protocol.to_string() } else { format!("{protocol}, {which}") },
@@ -180,7 +180,7 @@ fn sides(protocols: &[Algorithm], faults: usize) -> Vec<Side> {
 }
 
 /// The command that repeats this comparison, with every option that affects it.
-fn command(bench: &Bench, protocols: &[Algorithm]) -> String {
+fn command(bench: &Bench, protocols: &[Protocol]) -> String {
     let names = protocols.iter().map(|it| it.name()).collect::<Vec<_>>().join(",");
     let out =
         bench.out.as_ref().map_or_else(String::new, |out| format!(" --out {}", shell_word(out)));
@@ -220,15 +220,15 @@ mod tests {
 
     #[test]
     fn two_clusters_of_one_protocol_are_told_apart() {
-        let labels = |protocols: [Algorithm; 2]| {
+        let labels = |protocols: [Protocol; 2]| {
             sides(&protocols, 2).into_iter().map(|it| (it.label, it.replicas)).collect::<Vec<_>>()
         };
         assert_eq!(
-            labels([Algorithm::Pbft, Algorithm::Raft]),
+            labels([Protocol::Pbft, Protocol::Raft]),
             [("pbft".to_owned(), 7), ("raft".to_owned(), 5)]
         );
         assert_eq!(
-            labels([Algorithm::Pbft; 2]),
+            labels([Protocol::Pbft; 2]),
             [("pbft, first".to_owned(), 7), ("pbft, second".to_owned(), 7)]
         );
     }

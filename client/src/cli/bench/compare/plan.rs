@@ -1,6 +1,6 @@
 //! The plan of a comparison: the protocols, the size of their clusters, and the numbers of clients.
 
-use conclave_protocol::protocols::Algorithm;
+use conclave_protocol::protocols::Protocol;
 use conclave_protocol::quorum::Faults;
 use std::str::FromStr;
 
@@ -14,15 +14,15 @@ pub(super) const SIZES: [usize; 3] = [4, 7, 16];
 
 /// Two to six protocols, as `pbft,raft` names them. One may come twice, which shows the noise of a comparison.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::cli::bench) struct Protocols(pub(super) Vec<Algorithm>);
+pub(in crate::cli::bench) struct Protocols(pub(super) Vec<Protocol>);
 
 impl FromStr for Protocols {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
         let names: Vec<&str> = text.split(',').map(str::trim).collect();
-        if !(2..=Algorithm::ALL.len()).contains(&names.len()) {
-            let example = Vec::from_iter(Algorithm::ALL.iter().map(|it| it.name())).join(",");
+        if !(2..=Protocol::ALL.len()).contains(&names.len()) {
+            let example = Vec::from_iter(Protocol::ALL.iter().map(|it| it.name())).join(",");
             return Err(format!(
                 "expected two to six protocols with commas between them, as in {example}"
             ));
@@ -41,13 +41,13 @@ pub(in crate::cli::bench) fn parse_faults(text: &str) -> Result<usize, String> {
 }
 
 /// The fewest replicas with which a protocol tolerates this number of faults.
-pub(super) fn replicas(protocol: Algorithm, faults: usize) -> usize {
+pub(super) fn replicas(protocol: Protocol, faults: usize) -> usize {
     let kind = Faults::tolerated_by(protocol.name());
     (1..).find(|replicas| kind.of(*replicas).f() >= faults).expect("more replicas tolerate more")
 }
 
 /// The clusters in which a decision is measured, each as its side and size. A size that a protocol does not allow is left out.
-pub(super) fn sizes(protocols: &[Algorithm]) -> Vec<(usize, usize)> {
+pub(super) fn sizes(protocols: &[Protocol]) -> Vec<(usize, usize)> {
     let all = SIZES.into_iter().flat_map(|size| (0..protocols.len()).map(move |side| (side, size)));
     all.filter(|(side, size)| protocols[*side].engine().replicas().contains(size)).collect()
 }
@@ -70,9 +70,9 @@ mod tests {
     fn two_to_six_protocols_are_taken_and_anything_else_is_refused_in_one_sentence() {
         assert_eq!(
             "pbft,tendermint,raft,paxos,vsr,zab".parse(),
-            Ok(Protocols(Algorithm::ALL.to_vec()))
+            Ok(Protocols(Protocol::ALL.to_vec()))
         );
-        assert_eq!("pbft, pbft".parse(), Ok(Protocols(vec![Algorithm::Pbft; 2])));
+        assert_eq!("pbft, pbft".parse(), Ok(Protocols(vec![Protocol::Pbft; 2])));
         for (text, expected) in [
             ("pbft", "expected two to six protocols"),
             ("", "expected two to six protocols"),
@@ -87,7 +87,7 @@ mod tests {
 
     #[test]
     fn clusters_are_as_large_as_their_faults_ask_for() {
-        let sizes = |faults| Vec::from_iter(Algorithm::ALL.iter().map(|it| replicas(*it, faults)));
+        let sizes = |faults| Vec::from_iter(Protocol::ALL.iter().map(|it| replicas(*it, faults)));
         assert_eq!((sizes(1), sizes(2)), (vec![4, 4, 3, 3, 3, 3], vec![7, 7, 5, 5, 5, 5]));
         for text in ["0", "5", "-1", "one", ""] {
             assert!(parse_faults(text).is_err(), "{text}");
@@ -97,7 +97,7 @@ mod tests {
 
     #[test]
     fn a_decision_is_measured_only_at_sizes_that_its_protocol_allows() {
-        let measured = sizes(&[Algorithm::Pbft, Algorithm::Raft]);
+        let measured = sizes(&[Protocol::Pbft, Protocol::Raft]);
         assert_eq!(measured, [(0, 4), (1, 4), (0, 7), (1, 7), (0, 16)]);
     }
 

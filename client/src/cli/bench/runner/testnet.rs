@@ -5,7 +5,7 @@ use conclave_config::ExitCode;
 use conclave_config::home::client_config::ClientHome;
 use conclave_config::home::consent_file::ConsentFile;
 use conclave_config::home::node_config::{NodeConfig, NodeHome};
-use conclave_protocol::protocols::Algorithm;
+use conclave_protocol::protocols::Protocol;
 use conclave_protocol::version::ClusterVersion;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -55,7 +55,7 @@ impl Testnet {
     pub async fn start(
         node: &Path,
         directory: TempDir,
-        protocol: Algorithm,
+        protocol: Protocol,
         replicas: usize,
     ) -> Result<Self, Failure> {
         let mut testnet = Self::make(node, directory, protocol, replicas)?;
@@ -67,7 +67,7 @@ impl Testnet {
     pub fn make(
         node: &Path,
         directory: TempDir,
-        protocol: Algorithm,
+        protocol: Protocol,
         replicas: usize,
     ) -> Result<Self, Failure> {
         let shape =

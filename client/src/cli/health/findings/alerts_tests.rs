@@ -8,7 +8,7 @@ use conclave_crypto::Digest;
 use conclave_protocol::dispute::Dispute;
 use conclave_protocol::evidence::{Accusation, Subject};
 use conclave_protocol::message::Checkpoint;
-use conclave_protocol::protocols::Algorithm;
+use conclave_protocol::protocols::Protocol;
 use conclave_protocol::quorum::Faults;
 use conclave_protocol::types::{Epoch, ReplicaId, Sequence, View};
 
@@ -72,7 +72,7 @@ fn while_firing(alert: &str) -> (ReplicaStatus, &'static str) {
 }
 
 fn troubles(rows: &[ReplicaStatus], learners: &[ReplicaStatus]) -> Vec<&'static str> {
-    let (sizes, protocol) = (Faults::Byzantine.of(4), Algorithm::Pbft);
+    let (sizes, protocol) = (Faults::Byzantine.of(4), Protocol::Pbft);
     let findings =
         examine(&Cluster { rows, learners, sizes, protocol, window: Some(256), now_ms: 0 })
             .findings;

@@ -17,7 +17,7 @@ use conclave_client_lib::internal::ReplicaStatus;
 use conclave_protocol::engine_status::Reason;
 use conclave_protocol::frames::client_wire::{NodeStatus, StatusDetails};
 use conclave_protocol::membership::Genesis;
-use conclave_protocol::protocols::Algorithm;
+use conclave_protocol::protocols::Protocol;
 use conclave_protocol::quorum::{Faults, Quorums};
 use conclave_protocol::types::{ReplicaId, Sequence};
 use serde_json::{Value, json};
@@ -48,7 +48,7 @@ pub(crate) struct Cluster<'a> {
     /// The number of replicas and the quorums that follow from it.
     pub sizes: Quorums,
     /// The protocol of agreement.
-    pub protocol: Algorithm,
+    pub protocol: Protocol,
     /// Blocks that may follow a certified checkpoint before the next one has its certificate; `None` if the replicas do
     /// not sign checkpoints.
     pub window: Option<u64>,
@@ -195,7 +195,7 @@ impl<'a> Cluster<'a> {
             rows,
             learners: &[],
             sizes: genesis.faults().of(rows.len()),
-            protocol: Algorithm::of(genesis),
+            protocol: Protocol::of(genesis),
             window: genesis.faults().replicas_may_lie().then_some(genesis.limits.window),
             now_ms: u64::try_from(now.as_millis()).unwrap_or(u64::MAX),
         }
@@ -578,7 +578,7 @@ pub(crate) mod tests {
     /// The conditions found, the worst first, and the text of all findings.
     pub(crate) fn found(rows: &[ReplicaStatus]) -> (Vec<&'static str>, String) {
         let sizes = Faults::Byzantine.of(rows.len());
-        let protocol = Algorithm::Pbft;
+        let protocol = Protocol::Pbft;
         let cluster =
             Cluster { rows, learners: &[], sizes, protocol, window: Some(256), now_ms: 100_000 };
         let findings = examine(&cluster).findings;

@@ -148,7 +148,7 @@ mod tests {
     use super::super::tests::{details, said};
     use super::*;
     use crate::cli::health::status::tests::row;
-    use conclave_protocol::protocols::Algorithm;
+    use conclave_protocol::protocols::Protocol;
     use conclave_protocol::quorum::Faults;
     use conclave_protocol::types::Sequence;
 
@@ -169,7 +169,7 @@ mod tests {
         (0..n).map(replica).collect()
     }
 
-    fn told(protocol: Algorithm, rows: &[ReplicaStatus]) -> (Option<bool>, String) {
+    fn told(protocol: Protocol, rows: &[ReplicaStatus]) -> (Option<bool>, String) {
         let faults = Faults::tolerated_by(protocol.name());
         let (sizes, window) = (faults.of(rows.len()), faults.replicas_may_lie().then_some(256));
         let diagnosis =
@@ -180,7 +180,7 @@ mod tests {
 
     #[test]
     fn dead_and_cut_off_replicas_count_alike_in_clusters_of_every_size() {
-        for (protocol, least) in [(Algorithm::Pbft, 4), (Algorithm::Raft, 1)] {
+        for (protocol, least) in [(Protocol::Pbft, 4), (Protocol::Raft, 1)] {
             for n in least..=10 {
                 let faults = Faults::tolerated_by(protocol.name());
                 let quorum = u16::try_from(faults.of(n.into()).quorum()).unwrap();
@@ -213,11 +213,11 @@ mod tests {
     #[test]
     fn connections_to_one_replica_are_enough_only_where_nobody_lies() {
         let star = cluster(5, 0, |one, other| one > 0 && other > 0);
-        assert_eq!(told(Algorithm::Raft, &star).0, Some(true));
-        assert_eq!(told(Algorithm::Pbft, &star).0, Some(false));
+        assert_eq!(told(Protocol::Raft, &star).0, Some(true));
+        assert_eq!(told(Protocol::Pbft, &star).0, Some(false));
         let halves = cluster(4, 0, |one, other| one < 2 && other >= 2);
-        assert_eq!(told(Algorithm::Raft, &halves).0, Some(false));
-        assert_eq!(told(Algorithm::Pbft, &halves).0, Some(false));
+        assert_eq!(told(Protocol::Raft, &halves).0, Some(false));
+        assert_eq!(told(Protocol::Pbft, &halves).0, Some(false));
     }
 
     #[test]
@@ -225,7 +225,7 @@ mod tests {
         let mut rows = cluster(3, 0, |_, _| false);
         (rows[0], rows[1]) = (row(0, None), row(1, None));
         said(&mut rows[2]).engine.role = "candidate".into();
-        let (_, text) = told(Algorithm::Raft, &rows);
+        let (_, text) = told(Protocol::Raft, &rows);
         assert!(!text.contains("probably takes"), "{text}");
     }
 
@@ -233,15 +233,15 @@ mod tests {
     fn a_client_that_reaches_too_few_replicas_does_not_blame_the_cluster() {
         let mut rows = cluster(3, 0, |_, _| false);
         (rows[0], rows[1]) = (row(0, None), row(1, None));
-        let (takes_writes, text) = told(Algorithm::Raft, &rows);
+        let (takes_writes, text) = told(Protocol::Raft, &rows);
         assert!(takes_writes.is_none() && text.starts_with("The cluster probably takes"), "{text}");
         (rows[0].mismatched, rows[1].mismatched) = (true, true);
-        let (_, text) = told(Algorithm::Raft, &rows);
+        let (_, text) = told(Protocol::Raft, &rows);
         assert!(text.starts_with("The cluster probably takes"), "{text}");
         assert!(text.contains("cannot use its address for acme (1)"), "{text}");
         let mut rows: Vec<_> = (0..3).map(|id| row(id, None)).collect();
         rows[2].status = Err("host:2 is not found".into());
-        let (takes_writes, text) = told(Algorithm::Raft, &rows);
+        let (takes_writes, text) = told(Protocol::Raft, &rows);
         assert!(
             takes_writes.is_none() && text.starts_with("Nothing can be written from"),
             "{text}"
@@ -253,7 +253,7 @@ mod tests {
     fn one_ready_replica_is_enough_to_doubt_that_the_cluster_is_down() {
         let mut rows = cluster(4, 0, |_, _| false);
         (1..4).for_each(|id| rows[usize::from(id)] = row(id, None));
-        let (takes_writes, text) = told(Algorithm::Pbft, &rows);
+        let (takes_writes, text) = told(Protocol::Pbft, &rows);
         assert!(takes_writes.is_none() && !text.contains("Start"), "{text}");
     }
 
@@ -265,7 +265,7 @@ mod tests {
                 row.status = Err("this key has 256 connections already".into());
                 (row.details, row.is_full) = (None, true);
             }
-            let (found, text) = told(Algorithm::Pbft, &rows);
+            let (found, text) = told(Protocol::Pbft, &rows);
             assert!(found == takes_writes && text.contains("256 connections"), "{text}");
             assert!(!text.contains("Start") && !text.contains("UDP"), "{text}");
         }
@@ -275,7 +275,7 @@ mod tests {
     fn a_replica_with_another_genesis_beside_a_dead_one_is_not_blamed_on_the_client() {
         let mut rows = cluster(4, 2, |_, _| false);
         (rows[1].status, rows[1].mismatched) = (Err("another cluster".into()), true);
-        let (takes_writes, text) = told(Algorithm::Pbft, &rows);
+        let (takes_writes, text) = told(Protocol::Pbft, &rows);
         assert_eq!(takes_writes, Some(false));
         assert!(text.contains("no reply from acme (0)"), "{text}");
         assert!(text.contains("acme (1) does not match the others: another cluster"), "{text}");
@@ -286,7 +286,7 @@ mod tests {
         let mut rows = cluster(4, 1, |_, _| false);
         let engine = &mut said(&mut rows[1]).engine;
         (engine.normal, engine.role) = (false, "rejoining".into());
-        let (takes_writes, text) = told(Algorithm::Pbft, &rows);
+        let (takes_writes, text) = told(Protocol::Pbft, &rows);
         assert_eq!(takes_writes, Some(false));
         assert!(text.contains("start the replicas that do not reply"), "{text}");
         assert!(!text.contains("wait") && !text.contains("may fail"), "{text}");
@@ -297,12 +297,12 @@ mod tests {
         let mut rows = cluster(4, 0, |_, _| false);
         for (id, takes_writes) in [(0, Some(true)), (1, None)] {
             rows[id].details = details(r#"{"not_ready":"the ledger's disk has not responded"}"#);
-            assert_eq!(told(Algorithm::Pbft, &rows).0, takes_writes);
+            assert_eq!(told(Protocol::Pbft, &rows).0, takes_writes);
         }
         let mut rows = cluster(4, 0, |_, _| false);
         for (id, takes_writes) in [(0, true), (1, false)] {
             said(&mut rows[id]).height = Sequence(128 + 256);
-            assert_eq!(told(Algorithm::Pbft, &rows).0, Some(takes_writes));
+            assert_eq!(told(Protocol::Pbft, &rows).0, Some(takes_writes));
         }
     }
 }

@@ -11,7 +11,7 @@ const NO_BLOCKS_RETRY_MS: u64 = 2_000;
 
 /// An engine's record of the states that it asked for.
 #[derive(Debug, Default)]
-pub struct Installation {
+pub struct StateTransferPolicy {
     /// The height of the state that is being fetched. No newer one replaces it, however long that takes: the fetch
     /// itself looks for another state if this one does not come, and would begin anew with each replacement.
     fetching: Option<Sequence>,
@@ -20,7 +20,7 @@ pub struct Installation {
     lacks_state: bool,
 }
 
-impl Installation {
+impl StateTransferPolicy {
     /// Whether a state is being fetched. Meanwhile the ledger executes nothing.
     #[must_use]
     pub fn is_under_way(&self) -> bool {

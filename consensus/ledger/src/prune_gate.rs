@@ -5,12 +5,12 @@ use parking_lot::Mutex;
 
 /// What a replica's pruning and its archive tell each other. Each message is taken once, so that no old grant is used.
 #[derive(Debug, Default)]
-pub struct Clearance {
+pub struct PruneGate {
     wanted: Mutex<Option<Sequence>>,
     granted: Mutex<Option<Sequence>>,
 }
 
-impl Clearance {
+impl PruneGate {
     /// The floor to which the replica would move now, if it has asked since the last call.
     #[must_use]
     pub fn wanted(&self) -> Option<Sequence> {

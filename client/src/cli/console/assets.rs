@@ -69,7 +69,7 @@ mod tests {
 
     #[test]
     fn every_module_of_the_page_is_embedded() {
-        let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/src/cli/view/page");
+        let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/src/cli/console/page");
         for entry in std::fs::read_dir(directory).unwrap() {
             let name = entry.unwrap().file_name().into_string().unwrap();
             let is_served = name.ends_with(".js") || name.ends_with(".css");

@@ -11,7 +11,7 @@ use parking_lot::{Mutex, MutexGuard};
 use std::sync::Arc;
 
 /// Verifies clients' signatures. All decoders share it, and with it the requests that were verified already.
-pub struct Verifier {
+pub struct RequestVerifier {
     /// Decompressed client keys.
     pub clients: KeyCache,
     verified: Mutex<Checked>,
@@ -23,7 +23,7 @@ pub struct Verifier {
 /// The requests that were verified lately, in 4 MiB of memory.
 type Checked = Generations<(), 32_768>;
 
-impl Default for Verifier {
+impl Default for RequestVerifier {
     fn default() -> Self {
         Self {
             clients: KeyCache::new(4096),
@@ -37,7 +37,7 @@ impl Default for Verifier {
 /// The most requests whose signatures are checked together.
 const TOGETHER_MAX: usize = 64;
 
-impl Verifier {
+impl RequestVerifier {
     /// A verifier for engines whose replicas do not lie. It accepts every request: its callers must know from the
     /// connection that a request comes from its client.
     #[must_use]

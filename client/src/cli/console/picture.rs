@@ -172,10 +172,10 @@ mod tests {
     use super::*;
     use crate::cli::health::findings::tests::{details, healthy};
     use crate::cli::health::status::tests::row;
-    use conclave_protocol::protocols::Algorithm;
+    use conclave_protocol::protocols::Protocol;
 
     fn of(rows: &[ReplicaStatus]) -> Value {
-        let (sizes, protocol) = (Faults::Byzantine.of(4), Algorithm::Pbft);
+        let (sizes, protocol) = (Faults::Byzantine.of(4), Protocol::Pbft);
         picture(
             "test",
             &Cluster { rows, learners: &[], sizes, protocol, window: None, now_ms: 0 },

@@ -196,7 +196,7 @@ fn javascript_rounds_no_number_and_bytes_that_are_not_text_stay_whole() {
 #[test]
 fn the_accounts_are_those_of_the_python_verifier() {
     let vectors: Vec<Value> =
-        serde_json::from_str(include_str!("../../../../tests/vectors/accounts.json")).unwrap();
+        serde_json::from_str(include_str!("../../../../../tests/vectors/accounts.json")).unwrap();
     assert!(vectors.len() > 100);
     for vector in vectors {
         let bytes = |name| HEXLOWER.decode(vector[name].as_str().unwrap().as_bytes()).unwrap();

@@ -11,7 +11,7 @@ use conclave_crypto::digest::digest;
 use conclave_protocol::evidence::{Accusation, EvidenceFile, Proven, SignedBody, Verdict};
 use conclave_protocol::membership::Genesis;
 use conclave_protocol::message::Attestation;
-use conclave_protocol::protocols::Protocol;
+use conclave_protocol::protocols::EngineKind;
 use conclave_protocol::types::ReplicaId;
 use conclave_protocol::{kind, wire};
 use data_encoding::HEXLOWER;
@@ -94,7 +94,7 @@ impl Liars {
         let file = file.ok_or_else(|| format!("there is no proof against replica {replica}"))?;
         let Proven { culprit, accusation } =
             file.verify(genesis).map_err(|error| error.to_string())?;
-        let (protocol, signer) = (Protocol::of(genesis), Attribution::of(&culprit, genesis));
+        let (protocol, signer) = (EngineKind::of(genesis), Attribution::of(&culprit, genesis));
         let statement = |it: &SignedBody| json!({ "content": content(accusation.kind, &it.body), "signature": it.signature.to_string() });
         Ok(json!({
             "replica": replica.0,
