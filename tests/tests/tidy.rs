@@ -8,25 +8,30 @@ mod circles;
 #[path = "tidy/mistakes.rs"]
 mod mistakes;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Paths in which the engines may be called by name. All other code uses the trait `Engine`.
-const ENGINE_NAMES_ALLOWED: [&str; 14] = [
+const ENGINE_NAMES_ALLOWED: &[&str] = &[
     "consensus/engines/src/pbft",
     "consensus/engines/src/raft",
     "consensus/engines/src/tendermint",
-    // States which faults each protocol tolerates.
+    // Declares the modules.
+    "consensus/engines/src/lib.rs",
+    // These state the protocols' names, the faults that each tolerates, and its proofs and words.
+    "consensus/protocol/src/protocols.rs",
     "consensus/protocol/src/quorum.rs",
-    // These declare the modules.
-    "consensus/src/lib.rs",
-    "consensus/src/agreement/mod.rs",
+    "consensus/protocol/src/commit_proof.rs",
+    "consensus/protocol/src/evidence/words.rs",
+    // These read a journal without running its engine.
+    "consensus/src/host/journals.rs",
+    "consensus/src/host/restoring.rs",
     "config",
     // Spells the fields of etcd, some of which are named after its own Raft.
-    "etcd/src/json/responses.rs",
+    "client/etcd/src/json/responses.rs",
     // The one match on the engine.
     "node/src/program.rs",
     // Replicas that lie, each around an engine that does not.
@@ -37,66 +42,34 @@ const ENGINE_NAMES_ALLOWED: [&str; 14] = [
     "benches",
 ];
 
-/// Crates that do IO, know the time or are another layer, by the crate that must not depend on them.
-const DEPENDENCIES_FORBIDDEN: [(&str, &[&str]); 8] = [
-    ("application", &["conclave-crypto", "conclave-consensus", "tokio"]),
-    (
-        "crypto",
-        &[
-            "conclave-consensus",
-            "conclave-config",
-            "conclave-node",
-            "conclave-client-lib",
-            "tokio",
-            "rocksdb",
-        ],
-    ),
-    (
-        "consensus",
-        &[
-            "conclave-config",
-            "conclave-node",
-            "conclave-client-lib",
-            "tokio",
-            "quinn",
-            "quinn-proto",
-            "rocksdb",
-            "rustls",
-            "socket2",
-            "tracing-subscriber",
-        ],
-    ),
-    ("config", &["conclave-node", "conclave-client-lib", "tokio", "quinn", "rocksdb"]),
-    ("http", &["conclave-consensus", "conclave-etcd"]),
-    ("etcd", &["conclave-node", "conclave-client-lib", "rocksdb"]),
-    ("client", &["conclave-node", "rocksdb", "tikv-jemallocator"]),
-    ("sim", &["conclave-node", "conclave-client-lib", "tokio", "rocksdb"]),
+/// The crates that do IO or know the time.
+const IO: &[&str] =
+    &["tokio", "quinn", "quinn-proto", "rocksdb", "rustls", "socket2", "tracing-subscriber"];
+
+/// The crates that only a replica needs to run.
+const REPLICA: &[&str] = &["conclave-engines", "conclave-ledger", "conclave-module", "wasmi"];
+
+/// The crates on which a package must not depend, not even through others.
+const DEPENDENCIES_FORBIDDEN: &[(&str, &[&[&str]])] = &[
+    ("application", &[&["conclave-crypto", "tokio"]]),
+    ("crypto", &[&["conclave-protocol", "tokio", "rocksdb"]]),
+    ("protocol", &[IO, REPLICA]),
+    ("engines", &[IO, &["conclave-ledger", "conclave-client-core", "wasmi"]]),
+    ("ledger", &[IO, &["conclave-engines", "conclave-client-core"]]),
+    ("client-core", &[IO, REPLICA]),
+    ("consensus", &[IO, &["conclave-client-core", "conclave-config"]]),
+    ("config", &[REPLICA, &["conclave-client-core", "tokio", "quinn", "rocksdb"]]),
+    ("verdict", &[REPLICA, &["conclave-client-core", "tokio"]]),
+    ("client-lib", &[REPLICA, &["clap", "conclave-etcd", "rocksdb"]]),
+    ("archive", &[&["conclave-engines", "rocksdb"]]),
+    ("http", &[&["conclave-protocol"]]),
+    ("etcd", &[REPLICA, &["conclave-client-lib", "rocksdb"]]),
+    ("client", &[&["conclave-engines", "rocksdb", "tikv-jemallocator"]]),
+    ("sim", &[&["conclave-client-lib", "tokio", "rocksdb"]]),
 ];
 
-/// Modules whose files import each other one way, and how code of the same crate names them beside `super`.
-const LAYERED: [(&str, &str); 17] = [
-    ("client-lib/src", "crate::"),
-    ("client-lib/src/driver", "crate::driver::"),
-    ("client/records/src", "crate::"),
-    ("client/src/cli/import", "crate::cli::import::"),
-    ("config/src", "crate::"),
-    ("consensus/engines/src/byzantine", "crate::agreement::byzantine::"),
-    ("consensus/engines/src/pbft", "crate::agreement::pbft::"),
-    ("consensus/engines/src/raft", "crate::agreement::raft::"),
-    ("consensus/engines/src/tendermint", "crate::agreement::tendermint::"),
-    ("consensus/ledger/src/staging", "crate::execution::staging::"),
-    ("consensus/src/host", "crate::host::"),
-    ("consensus/ledger/src/state_sync", "crate::state_sync::"),
-    ("crypto/src", "crate::"),
-    ("crypto/src/quic", "crate::quic::"),
-    ("etcd/src", "crate::"),
-    ("http/src", "crate::"),
-    ("node/src/runtime", "crate::runtime::"),
-];
-
-/// The folders of `consensus/src`. Each imports only from those before it.
-const CORE_FOLDERS: [&str; 6] =
-    ["common", "agreement", "execution", "state_sync", "clients", "host"];
+/// The attributes of a module that only tests use.
+const FOR_TESTS: [&str; 2] = ["#[cfg(test)]", r#"#[cfg(any(test, feature = "fixture"))]"#];
 
 /// One source file of the workspace.
 struct Source {
@@ -125,7 +98,7 @@ impl Source {
         };
         let lines: Vec<&str> = self.text.lines().map(str::trim).collect();
         let declared =
-            lines.windows(2).filter(|pair| pair[0] == "#[cfg(test)]").filter_map(|pair| {
+            lines.windows(2).filter(|pair| FOR_TESTS.contains(&pair[0])).filter_map(|pair| {
                 let (_, module) = pair[1].strip_suffix(';')?.split_once("mod ")?;
                 Some(format!("{directory}/{module}"))
             });
@@ -163,15 +136,13 @@ fn sources() -> Vec<Source> {
     let mut sources = Vec::new();
     for package in [
         "application",
-        "module",
         "system",
         "crypto",
         "consensus",
         "config",
         "archive",
-        "verdict",
+        "verifier/rust",
         "http",
-        "etcd",
         "node",
         "client-lib",
         "client",
@@ -260,7 +231,7 @@ fn names_an_engine(code: &str) -> bool {
 #[test]
 fn dependencies_run_one_way_and_the_core_does_no_io() {
     let mut found = String::new();
-    for (package, forbidden) in DEPENDENCIES_FORBIDDEN {
+    for &(package, forbidden) in DEPENDENCIES_FORBIDDEN {
         // Dependencies of a crate's tests are not those of the crate, and those of its dependencies are.
         let tree = Command::new(env!("CARGO"))
             .args(["tree", "--locked", "--offline", "--edges", "normal", "--prefix", "none"])
@@ -272,8 +243,8 @@ fn dependencies_run_one_way_and_the_core_does_no_io() {
         let tree = String::from_utf8(tree.stdout).unwrap();
         let names: BTreeSet<&str> =
             tree.lines().filter_map(|line| line.split(' ').next()).collect();
-        for name in forbidden.iter().filter(|name| names.contains(*name)) {
-            writeln!(found, "{package}/Cargo.toml: {name}").unwrap();
+        for name in forbidden.concat().into_iter().filter(|name| names.contains(name)) {
+            writeln!(found, "conclave-{package}: {name}").unwrap();
         }
     }
     fail_if_any("a crate depends on what it must not know", &found);
@@ -312,115 +283,6 @@ fn starts_with_any(path: &str, names: &[String]) -> bool {
     names.iter().any(|name| Some(name.as_str()) == first)
 }
 
-#[test]
-fn the_folders_of_the_core_import_each_other_one_way() {
-    let mut found = String::new();
-    for source in sources().iter().filter(|source| !source.is_test) {
-        let Some(path) = source.path.strip_prefix("consensus/src/") else { continue };
-        let Some(rank) = CORE_FOLDERS.iter().position(|folder| is_in(path, folder)) else {
-            if path != "lib.rs" {
-                writeln!(found, "{}: is in none of the folders", source.path).unwrap();
-            }
-            continue;
-        };
-        // A file reaches the crate's root by its name, or by one `super` for each module around it.
-        let upwards = "super::".repeat(path.trim_end_matches("/mod.rs").split('/').count());
-        for (number, line) in source.lines() {
-            let names = ["crate::", &upwards].map(|root| names_after(code(line), root)).concat();
-            if names.iter().any(|name| CORE_FOLDERS[rank + 1..].contains(name)) {
-                writeln!(found, "{}:{number}: {}", source.path, line.trim()).unwrap();
-            }
-        }
-    }
-    fail_if_any(&format!("a folder imports from a later one of {CORE_FOLDERS:?}"), &found);
-}
-
-#[test]
-fn the_workspace_imports_from_the_core_by_real_paths() {
-    let mut found = String::new();
-    for source in sources() {
-        let is_core = is_in(&source.path, "consensus/src");
-        let root = if is_core { "crate::" } else { concat!("conclave_consensus", "::") };
-        // Tests and the links in documentation count too.
-        for (number, line) in (1..).zip(source.text.lines()) {
-            if names_after(line, root).iter().any(|name| !CORE_FOLDERS.contains(name)) {
-                writeln!(found, "{}:{number}: {}", source.path, line.trim()).unwrap();
-            }
-        }
-    }
-    fail_if_any(
-        "a path into the core begins with its folder; flat names are for outsiders",
-        &found,
-    );
-}
-
-/// The name after each path's beginning `root` in a line. It is empty where a list or a glob follows.
-fn names_after<'a>(line: &'a str, root: &str) -> Vec<&'a str> {
-    let starts = line.match_indices(root).filter(|(at, _)| !line[..*at].ends_with(is_word));
-    starts.filter_map(|(at, _)| line[at + root.len()..].split(|c| !is_word(c)).next()).collect()
-}
-
-#[test]
-fn files_of_a_module_import_each_other_one_way() {
-    let sources = sources();
-    let mut found = String::new();
-    for (module, path) in LAYERED {
-        let files = parts_of(module, &sources);
-        assert!(files.len() > 1, "{module} was not found");
-        let mut imports: BTreeMap<&str, BTreeSet<&str>> = files
-            .iter()
-            .map(|(name, code)| {
-                let others = files.keys().filter(|other| *other != name);
-                (*name, others.copied().filter(|other| is_imported(code, path, other)).collect())
-            })
-            .collect();
-        // A file that imports nothing of what is left is in no circle.
-        while let Some(last) = imports.iter().find(|(_, of)| of.is_empty()).map(|(name, _)| *name) {
-            imports.remove(last);
-            imports.values_mut().for_each(|of| {
-                of.remove(last);
-            });
-        }
-        for (name, of) in imports {
-            writeln!(found, "{module}/{name}.rs imports {of:?}").unwrap();
-        }
-    }
-    fail_if_any("these files import each other in a circle, or import such files", &found);
-}
-
-/// The code of each file of a module. A folder counts as one file, so that a circle through it is found too.
-fn parts_of<'a>(module: &str, sources: &'a [Source]) -> BTreeMap<&'a str, String> {
-    let mut parts: BTreeMap<&str, String> = BTreeMap::new();
-    for source in sources.iter().filter(|source| !source.is_test && is_in(&source.path, module)) {
-        let name = source.path[module.len() + 1..].trim_end_matches(".rs");
-        let text: String = source.lines().map(|(_, line)| code(line)).collect();
-        match name.split_once('/') {
-            // Inside a folder, `super` names the folder's own files.
-            Some((folder, _)) => {
-                parts.entry(folder).or_default().push_str(&text.replace("super::", ""))
-            }
-            None if ["mod", "lib"].contains(&name) => {}
-            None => parts.entry(name).or_default().push_str(&text),
-        }
-    }
-    parts
-}
-
-/// Whether code names a sibling file: by `super` or by the path of their module, alone or in a list.
-fn is_imported(code: &str, path: &str, sibling: &str) -> bool {
-    ["super::", path].into_iter().any(|start| {
-        code.match_indices(start).any(|(at, _)| {
-            let rest = &code[at + start.len()..];
-            let list = rest.strip_prefix('{').map(|list| list.split(';').next().unwrap_or(list));
-            let mut names = list.map_or(vec![rest], |list| list.split([',', '{', ' ']).collect());
-            names.retain(|name| {
-                name.strip_prefix(sibling).is_some_and(|end| !end.starts_with(is_word))
-            });
-            !names.is_empty()
-        })
-    })
-}
-
 fn is_word(character: char) -> bool {
     character.is_alphanumeric() || character == '_'
 }
@@ -428,21 +290,11 @@ fn is_word(character: char) -> bool {
 #[test]
 fn every_package_takes_part_in_the_workspaces_lints() {
     let mut found = String::new();
-    for package in [
-        "application",
-        "crypto",
-        "consensus",
-        "config",
-        "archive",
-        "verdict",
-        "http",
-        "etcd",
-        "node",
-        "client-lib",
-        "client",
-        "tests",
-        "benches",
-    ] {
+    let workspace = fs::read_to_string(root().join("Cargo.toml")).unwrap();
+    let members = workspace.lines().find(|line| line.starts_with("members = ")).unwrap();
+    // These need `unsafe`, which the workspace forbids.
+    let exempt = ["application/guest", "system", "verifier/rust/page"];
+    for package in members.split('"').skip(1).step_by(2).filter(|it| !exempt.contains(it)) {
         let manifest = fs::read_to_string(root().join(package).join("Cargo.toml")).unwrap();
         if !manifest.contains("[lints]\nworkspace = true") {
             writeln!(found, "{package}/Cargo.toml: [lints] workspace = true is missing").unwrap();
@@ -482,7 +334,7 @@ fn only_the_wire_module_knows_the_encoder() {
             }
         }
     }
-    fail_if_any("encode and decode through conclave_consensus::common::wire", &found);
+    fail_if_any("encode and decode through conclave_protocol::wire", &found);
 }
 
 #[test]
@@ -534,21 +386,5 @@ fn the_helpers_of_the_rules_recognise_good_and_bad_code() {
     let names = ["cli", "open"].map(str::to_owned);
     assert!(starts_with_any("crate::cli::run", &names) && starts_with_any("open::that", &names));
     assert!(!starts_with_any("File::open", &names) && !starts_with_any("crate::client::", &names));
-    let paths = "crate::host::A(my_crate::b, crate::wire, crate::{c})";
-    assert_eq!(names_after(paths, "crate::"), ["host", "wire", ""]);
     assert!(is_in("config/src/lib.rs", "config") && !is_in("configs/lib.rs", "config"));
-    for line in [
-        "use super::cells::Cell;",
-        "use super::{inbox::Inbox, cells::{A, B}};",
-        "crate::x::cells::run()",
-    ] {
-        assert!(is_imported(line, "crate::x::", "cells"), "{line}");
-    }
-    for line in [
-        "use super::cells_of_a_page::Page;",
-        "use super::{Inbox}; cells::run()",
-        "crate::cells::run()",
-    ] {
-        assert!(!is_imported(line, "crate::x::", "cells"), "{line}");
-    }
 }

@@ -1,4 +1,4 @@
-//! No folder takes part in a circle of imports with the files and folders beside it.
+//! No file or folder takes part in a circle of imports with the files and folders beside it.
 //!
 //! A folder counts as one: it imports whatever any of its files imports. A name that is re-exported counts for the
 //! module that defines it. Tests are left out, and so are calls of methods, which name no module.
@@ -7,48 +7,24 @@ use super::{Source, code, fail_if_any, is_word, sources};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
-/// The circles that remain, by the folder in which they lie. Nothing may join them, and what leaves is struck out.
-const TOLERATED: [(&str, &str); 3] = [
-    // A write of a key reaches leases and the changelog, which write and read keys. A ledger is verified by executing it.
-    (
-        "consensus/ledger/src",
-        "applications changelog executor governance history kv leases ledger overlay own_snapshot registry sessions \
-         state_machine",
-    ),
-    // Calls and transactions share their limits and their encoding of results.
-    (
-        "consensus/ledger/src/kv",
-        "ambiguous budget call changes implied revisions row store writer",
-    ),
-    // Replicas, clients and attackers act on the fabric, which shows their acts to checks that know all of them.
-    (
-        "sim/src",
-        "adversary application check client coverage engine fabric node operators plan story world",
-    ),
-];
-
 /// The names along a path, from the package on: `["node", "src", "runtime", "Shared"]`.
 type Path = Vec<String>;
 
 #[test]
-fn no_folder_imports_a_sibling_that_imports_it() {
-    let circles = circles(&sources());
+fn no_file_or_folder_imports_a_sibling_that_imports_it() {
     let mut found = String::new();
-    for ((folder, members), imports) in &circles {
-        if !TOLERATED.contains(&(folder, members)) {
-            writeln!(found, "{folder}: {members}\n{imports}").unwrap();
-        }
-    }
-    for (folder, members) in TOLERATED {
-        if !circles.contains_key(&(folder.to_owned(), members.to_owned())) {
-            writeln!(found, "{folder}: TOLERATED names a circle that is not there: {members}")
-                .unwrap();
-        }
+    for ((folder, members), imports) in circles(&sources()) {
+        writeln!(
+            found,
+            "{folder}: {members}
+{imports}"
+        )
+        .unwrap();
     }
     fail_if_any("these import each other in a circle; move what they share below them", &found);
 }
 
-/// The circles in which a folder takes part, by their place and members, each with an import for each of its edges.
+/// The circles, by their place and members, each with an import for each of its edges.
 fn circles(sources: &[Source]) -> BTreeMap<(String, String), String> {
     let modules = Modules::of(sources);
     let mut edges: BTreeMap<&[String], BTreeMap<&[String], String>> = BTreeMap::new();
@@ -72,7 +48,7 @@ fn circles(sources: &[Source]) -> BTreeMap<(String, String), String> {
         reached
     };
     let mut circles = BTreeMap::new();
-    for start in edges.keys().filter(|start| modules.is_folder(start)) {
+    for start in edges.keys() {
         let mut members = reached(start);
         members.retain(|member| reached(member).contains(start));
         if !members.is_empty() {
@@ -130,20 +106,17 @@ impl Modules {
             None => module,
         }
     }
-
-    fn is_folder(&self, module: &[String]) -> bool {
-        self.paths.keys().any(|other| other.len() > module.len() && other.starts_with(module))
-    }
 }
 
 /// The module that a file of a library holds, and its code without comments and tests.
 fn module_and_code(source: &Source) -> Option<(Path, String)> {
-    let stem =
-        source.path.trim_end_matches(".rs").trim_end_matches("/mod").trim_end_matches("/lib");
-    let module: Path = stem.split('/').map(str::to_owned).collect();
+    let (package, file) = source.path.split_once("/src/")?;
+    let stem = format!("/{}", file.trim_end_matches(".rs"));
+    let names = stem.trim_end_matches("/mod").trim_end_matches("/lib").split('/').skip(1);
+    let module: Path = [package, "src"].into_iter().chain(names).map(str::to_owned).collect();
     let is_program = module.get(2).is_some_and(|name| name == "bin" || name == "main");
     let text = source.lines().map(|(_, line)| code(line)).collect::<Vec<_>>().join(" ");
-    (module[1] == "src" && !is_program && !source.is_test).then_some((module, text))
+    (!is_program && !source.is_test).then_some((module, text))
 }
 
 /// The paths that code imports or that begin with `crate` or `super`, each with whether it is imported.
