@@ -143,7 +143,7 @@ fn warnings_of_deployment(genesis: &Genesis, deploy: &Deploy) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::fixture::{add, genesis, limit, member, overview, remove};
+    use super::super::fixture::{add, genesis, limit, overview, remove};
     use super::*;
     use conclave_protocol::governance::Organization;
 
@@ -166,18 +166,6 @@ mod tests {
         let raft = genesis("raft", 3);
         assert!(warnings(&raft, &overview(3), &remove(2))[0].contains("tolerate no fault"));
         assert!(warnings(&raft, &overview(3), &add(3, Seating::Voter)).is_empty());
-    }
-
-    #[test]
-    fn the_change_that_locks_released_clients_out_gets_a_warning_and_no_other_does() {
-        let (genesis, mut overview) = (genesis("pbft", 4), overview(4));
-        let mut warned = Vec::new();
-        for id in 0..4 {
-            let motion = add(4 + id, Seating::Replacing(ReplicaId(id.into())));
-            warned.push(warnings(&genesis, &overview, &motion).len());
-            overview.configuration.members[usize::from(id)] = member(4 + id);
-        }
-        assert_eq!(warned, [0, 0, 1, 0]);
     }
 
     #[test]

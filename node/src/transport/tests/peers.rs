@@ -594,6 +594,8 @@ fn a_consumer_that_keeps_its_credit_stops_the_sender_and_memory_stays_capped() {
     let cap = 1 << 20;
     let nodes = [0, 1].map(|id| {
         Node::with(id, |config| {
+            // A wide window would hold more than the caps, and so hide a breach of them.
+            config.limits.transport = TransportLimits::peer();
             config.limits.body.frame_max = 256 << 10;
             config.limits.body.inbound_bytes_max = cap;
             config.limits.body.queue_bytes_max = cap;

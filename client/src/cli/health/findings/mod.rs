@@ -686,8 +686,9 @@ pub(crate) mod tests {
         let mut rows = healthy(1000);
         rows[2] = row(2, None);
         (rows[2].status, rows[2].mismatched) = (Err("it has another key".into()), true);
+        [0, 1, 3].into_iter().for_each(|id| rows[id].details = details(r#"{"disconnected":[]}"#));
         assert!(found(&rows).1.contains("[addresses] in client.toml"), "the others reach it");
-        [0, 1, 3].into_iter().for_each(|id| said(&mut rows[id]).peers_up = 2);
+        [0, 1, 3].into_iter().for_each(|id| rows[id].details = details(r#"{"disconnected":[2]}"#));
         let (conditions, text) = found(&rows);
         assert_eq!(conditions, ["replica-differs"]);
         assert!(
