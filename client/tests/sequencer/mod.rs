@@ -30,7 +30,7 @@ use conclave_protocol::engine_status::EngineStatus;
 use conclave_protocol::frames::browse_wire::{self, Frame, Query, Reply};
 use conclave_protocol::frames::client_wire::{ClientFrame, NodeFrame, NodeStatus, StatusDetails};
 use conclave_protocol::frames::epoch_wire::{self, Announcement, Settings};
-use conclave_protocol::frames::read_wire::{self, Answer, Question};
+use conclave_protocol::frames::read_wire::{self, Answer, Consistency, Question};
 use conclave_protocol::message::{Batch, SignedRequest};
 use conclave_protocol::outcome::Found;
 use conclave_protocol::types::{ClientId, Epoch, ReplicaId, Sequence, Timestamp};
@@ -269,9 +269,15 @@ async fn serve(
             let _ = out.send(shared.lock().unwrap().announcement(id).encode());
         }
         for question in frames.extract_if(.., |frame| read_wire::is_in(frame)) {
-            // Like replicas that are starting, these refuse every read, and the client has it ordered.
-            let Question { token, .. } = read_wire::decode(&question, 4 << 20).unwrap();
-            let found = Found::Elsewhere { leader: None };
+            let Question { token, consistency, operations } =
+                read_wire::decode(&question, 4 << 20).unwrap();
+            let replica = &shared.lock().unwrap().replicas[usize::from(id.0)];
+            // The client has a linearizable read ordered if the replicas refuse it, but not a stale one.
+            let found = if consistency == Consistency::Stale && replica.mode.answers() {
+                replica.executor.read(&client, &operations).unwrap()
+            } else {
+                Found::Elsewhere { leader: None }
+            };
             let _ = out.send(read_wire::encode(&Answer { token, found }));
         }
         if frames.is_empty() {
