@@ -15,6 +15,7 @@ mod error;
 mod identity;
 mod journal_choice;
 mod opening;
+mod queues;
 mod readiness_log;
 mod thread;
 mod threads;

@@ -2,6 +2,7 @@
 
 use super::endpoints::{HandleCell, start_clients, start_mesh};
 use super::opening::Ports;
+use super::queues::{Queues, VERIFY_QUOTA};
 use super::thread::Thread;
 use super::wiring::{
     LedgerFacts, background, browse_thread, executor_thread, home_thread, ingress, past_thread,
@@ -10,68 +11,34 @@ use super::wiring::{
 use super::{Node, NodeError};
 use crate::journal::{Journal, JournalThread};
 use crate::machine::Machine;
-use crate::runtime::browse::BrowseQueue;
 use crate::runtime::cells::{ExecutorCell, ReplicaCell};
 use crate::runtime::executor_thread::Task;
-use crate::runtime::feeds::{FeedQueue, FeedThread};
+use crate::runtime::feeds::FeedThread;
 use crate::runtime::home::KnownMembers;
 use crate::runtime::home_queue::HomeHandle;
-use crate::runtime::inbox::{Inbox, Quota, Source, TURN_ITEMS};
+use crate::runtime::inbox::Source;
 use crate::runtime::leadership::{Cause, Leadership};
-use crate::runtime::past::PastQueue;
 use crate::runtime::peer_directory::PeerDirectory;
-use crate::runtime::scans::{ScanQueue, ScanThread};
+use crate::runtime::scans::ScanThread;
 use crate::runtime::status_queue::StatusQueue;
 use crate::runtime::transfer::Transfer;
 use crate::runtime::verify::Verify;
 use crate::runtime::{Failure, Shared};
 use crate::storage::RocksStorage;
 use crate::transport::{
-    AbuseBudget, ClientEndpointHandle, ConnectionId, PeerMeshHandle, TransportError,
-    TransportThread,
+    AbuseBudget, ClientEndpointHandle, PeerMeshHandle, TransportError, TransportThread,
 };
 use conclave_archive::Flush;
-use conclave_consensus::host::{BackgroundTask, ReplicaEvent};
-use conclave_consensus::server::reads::Reads;
+use conclave_consensus::host::ReplicaEvent;
 use conclave_engines::engine::{DecodeContext, Effect, Engine};
 use conclave_ledger::executor::Executor;
 use conclave_ledger::ledger::LedgerHandle;
-use conclave_protocol::message::REQUEST_WINDOW;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 /// Verifying threads; the transport's thread verifies small votes itself while they are idle. Keep this at 1:
-/// an [`Inbox`] wakes only one sleeping consumer.
+/// an `Inbox` wakes only one sleeping consumer.
 const VERIFY_THREADS: usize = 1;
-
-/// The share of each peer and each client in the verify pool's queue. One client can fill a quarter of what all clients
-/// have.
-const VERIFY_QUOTA: Quota = Quota {
-    items: 8192,
-    bytes: 32 << 20,
-    clients_items: 4 * 8192,
-    clients_bytes: 4 * (32 << 20),
-    turn_items: TURN_ITEMS,
-};
-
-/// The share of each peer and each client in the replica thread's queue.
-const REPLICA_QUOTA: Quota = VERIFY_QUOTA;
-
-/// The share of each client in the executor's queue, for look-ups of requests that were sent again. It holds a whole
-/// window of requests, as a client sends them again after a view change; the bytes of all clients together are limited,
-/// too.
-const LOOKUP_QUOTA: Quota = Quota {
-    items: REQUEST_WINDOW as usize,
-    bytes: 32 << 20,
-    clients_items: usize::MAX,
-    clients_bytes: 64 << 20,
-    // One look-up may read a whole block.
-    turn_items: 1,
-};
-
-/// The share of each peer in the background thread's queue: two tasks, of which each counts as one byte.
-const BACKGROUND_QUOTA: Quota =
-    Quota { items: 2, bytes: 2, clients_items: 0, clients_bytes: 0, turn_items: 1 };
 
 /// The longest wait for outstanding replies after another replica has taken over the leadership.
 const REPLIES_MAX: Duration = Duration::from_millis(50);
@@ -121,35 +88,6 @@ fn stop_replica<M: Send + 'static>(queues: &Queues<M>) -> impl Fn() + Send + 'st
 fn stop_executor<M>(queues: &Queues<M>) -> impl Fn() + Send + use<M> {
     let inbox = queues.executor.clone();
     move || drop(inbox.push(Source::Internal, 0, Task::Stop))
-}
-
-/// The queues between the threads of one run.
-pub(super) struct Queues<M> {
-    pub(super) replica: Arc<Inbox<ReplicaEvent<M>>>,
-    pub(super) executor: Arc<Inbox<Task>>,
-    pub(super) background: Arc<Inbox<BackgroundTask>>,
-    pub(super) reads: Arc<Reads<ConnectionId>>,
-    pub(super) browse: Arc<BrowseQueue>,
-    pub(super) past: Arc<PastQueue>,
-    pub(super) scans: Arc<ScanQueue>,
-    pub(super) feeds: Arc<FeedQueue>,
-    pub(super) home: HomeHandle,
-}
-
-impl<M> Queues<M> {
-    fn new(home: HomeHandle) -> Self {
-        Self {
-            replica: Arc::new(Inbox::new(REPLICA_QUOTA)),
-            executor: Arc::new(Inbox::new(LOOKUP_QUOTA)),
-            background: Arc::new(Inbox::new(BACKGROUND_QUOTA)),
-            reads: Arc::new(Reads::new(rand::random())),
-            browse: Arc::new(BrowseQueue::new()),
-            past: Arc::new(PastQueue::new()),
-            scans: Arc::new(ScanQueue::new()),
-            feeds: Arc::new(FeedQueue::new()),
-            home,
-        }
-    }
 }
 
 /// The parts from which one run is started.

@@ -1,7 +1,7 @@
 //! Gives each thread of a run its queues, handles and shared state.
 
 use super::endpoints::{HandleCell, sent};
-use super::threads::Queues;
+use super::queues::Queues;
 use super::{Node, NodeError};
 use crate::journal::{Journal, JournalThread};
 use crate::machine::Machine;

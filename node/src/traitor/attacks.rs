@@ -1,14 +1,13 @@
 //! The attacks. The documentation of each says what it tries and what stops it. Where replicas propose in turn,
 //! a traitor is "the primary" in each of its turns.
 
+use super::attack_context::AttackContext;
 use super::{Honest, TraitorMessage, Verdict, invented};
-use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::signature::Signed;
 use conclave_engines::byzantine::message::Shared;
 use conclave_protocol::engine_status::EngineStatus;
 use conclave_protocol::kind;
-use conclave_protocol::membership::Genesis;
 use conclave_protocol::message::{
     Batch, Checkpoint, CheckpointVote, Request, RequestBody, SignedRequest,
 };
@@ -175,48 +174,6 @@ impl Attack {
             | Self::FalseEvents => Vec::new(),
         };
         said.into_iter().map(TraitorMessage::Message).collect()
-    }
-}
-
-/// The means of an attack: the traitor's key, the limits of its cluster, and a source of random numbers.
-pub struct AttackContext {
-    /// The traitor's own id.
-    pub id: ReplicaId,
-    pub(super) key: Arc<SecretKey>,
-    pub(super) cluster: Digest,
-    timeout_ms: u64,
-    window: u64,
-    interval: u64,
-    state: u64,
-    last: Vec<u8>,
-}
-
-impl AttackContext {
-    /// Makes the context of an attack by this replica.
-    #[must_use]
-    pub fn new(id: ReplicaId, key: Arc<SecretKey>, genesis: &Genesis, seed: u64) -> Self {
-        let limits = &genesis.limits;
-        let (timeout_ms, window) = (limits.view_change_timeout_ms, limits.window);
-        let interval = limits.checkpoint_interval.max(1);
-        let cluster = genesis.cluster();
-        Self { id, key, cluster, timeout_ms, window, interval, state: seed | 1, last: Vec::new() }
-    }
-
-    /// xorshift64: quality does not matter here.
-    fn random(&mut self) -> u64 {
-        self.state ^= self.state << 13;
-        self.state ^= self.state >> 7;
-        self.state ^= self.state << 17;
-        self.state
-    }
-
-    fn below(&mut self, limit: u64) -> u64 {
-        self.random() % limit.max(1)
-    }
-
-    pub(super) fn vote(&self, kind: u8, statement: Statement) -> Vote {
-        let signature = self.key.sign(&statement.covered(&self.cluster, kind));
-        Vote { statement, signature }
     }
 }
 

@@ -6,6 +6,7 @@
 //! nothing but lie would be found out too soon.
 
 mod altered_block;
+mod attack_context;
 mod attacks;
 mod false_events;
 mod honest;
@@ -16,7 +17,8 @@ mod stale_ledger;
 mod tendermint;
 
 pub use altered_block::alter_block;
-pub use attacks::{Attack, AttackContext};
+pub use attack_context::AttackContext;
+pub use attacks::Attack;
 pub use honest::Honest;
 
 use self::lone_primary::LonePrimary;

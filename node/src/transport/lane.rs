@@ -10,7 +10,7 @@
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use bytes::{Bytes, BytesMut};
 use conclave_crypto::framing::{FRAME_HEADER, frame_header};
@@ -19,7 +19,6 @@ use quinn::{SendStream, WriteError};
 use tokio::sync::Notify;
 
 use super::counters::Traffic;
-use super::thread::LaneWaker;
 
 /// Bytes that are handed to QUIC in one write. One frame may be longer.
 const COALESCED: usize = 256 << 10;
@@ -165,7 +164,7 @@ impl Lane {
         Pushed::Listed
     }
 
-    pub(super) fn wake_writer(&self) {
+    fn wake_writer(&self) {
         self.ready.notify_one();
     }
 
@@ -300,6 +299,47 @@ fn piece(bytes: Bytes, transmissions: Vec<Transmission>) -> Bytes {
         bytes
     } else {
         Bytes::from_owner(Unacknowledged::new(bytes, transmissions))
+    }
+}
+
+/// Wakes the runtime for lanes that got frames from other threads.
+///
+/// Waking a runtime from outside is a system call. Here it is paid once for all lanes that were filled since the
+/// runtime last looked, and not at all while it has yet to look.
+///
+/// Invariant: each lane is listed at most once, because only an idle lane is listed.
+#[derive(Debug, Default)]
+pub(super) struct LaneWaker {
+    woken: AtomicBool,
+    waiting: Mutex<Vec<Arc<Lane>>>,
+    notify: Notify,
+}
+
+impl LaneWaker {
+    /// Lists a lane whose writer is to be woken. [`Self::wake`] has to follow.
+    pub(super) fn list(&self, lane: Arc<Lane>) {
+        self.waiting.lock().push(lane);
+    }
+
+    /// Wakes the runtime, unless it has been woken and has not looked yet.
+    pub(super) fn wake(&self) {
+        if !self.woken.swap(true, Ordering::AcqRel) {
+            self.notify.notify_one();
+        }
+    }
+
+    /// Wakes the writers of listed lanes, for ever.
+    pub(super) async fn answer(&self) {
+        let mut lanes = Vec::new();
+        loop {
+            self.notify.notified().await;
+            // Cleared before the list is read: a thread that lists a lane afterwards rings again.
+            self.woken.store(false, Ordering::Release);
+            std::mem::swap(&mut lanes, &mut *self.waiting.lock());
+            for lane in lanes.drain(..) {
+                lane.wake_writer();
+            }
+        }
     }
 }
 

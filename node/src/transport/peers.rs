@@ -60,6 +60,7 @@ mod clock;
 mod connect;
 mod connection;
 mod dialling;
+mod handshake_failures;
 mod identities;
 mod members_file;
 mod transfers;

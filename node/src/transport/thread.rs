@@ -4,19 +4,18 @@
 //! no lock inside quinn is ever contended. Peers and clients may share a thread or have one each; sharing saves
 //! wake-ups where processors are few.
 
+use super::lane::LaneWaker;
 use parking_lot::{Mutex, MutexGuard};
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use conclave_crypto::framing::CloseCode;
 use tokio::runtime::{Builder, Handle};
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 
 use super::TransportError;
-use super::lane::Lane;
 use super::socket::Socket;
 use super::timer::PatientRuntime;
 
@@ -163,46 +162,5 @@ impl EndpointSlot {
 
     fn lock(&self) -> MutexGuard<'_, Option<quinn::Endpoint>> {
         self.endpoint.lock()
-    }
-}
-
-/// Wakes the runtime for lanes that got frames from other threads.
-///
-/// Waking a runtime from outside is a system call. Here it is paid once for all lanes that were filled since the
-/// runtime last looked, and not at all while it has yet to look.
-///
-/// Invariant: each lane is listed at most once, because only an idle lane is listed.
-#[derive(Debug, Default)]
-pub(super) struct LaneWaker {
-    woken: AtomicBool,
-    waiting: Mutex<Vec<Arc<Lane>>>,
-    notify: Notify,
-}
-
-impl LaneWaker {
-    /// Lists a lane whose writer is to be woken. [`Self::ring`] has to follow.
-    pub(super) fn list(&self, lane: Arc<Lane>) {
-        self.waiting.lock().push(lane);
-    }
-
-    /// Wakes the runtime, unless it has been woken and has not looked yet.
-    pub(super) fn wake(&self) {
-        if !self.woken.swap(true, Ordering::AcqRel) {
-            self.notify.notify_one();
-        }
-    }
-
-    /// Wakes the writers of listed lanes, for ever.
-    async fn answer(&self) {
-        let mut lanes = Vec::new();
-        loop {
-            self.notify.notified().await;
-            // Cleared before the list is read: a thread that lists a lane afterwards rings again.
-            self.woken.store(false, Ordering::Release);
-            std::mem::swap(&mut lanes, &mut *self.waiting.lock());
-            for lane in lanes.drain(..) {
-                lane.wake_writer();
-            }
-        }
     }
 }

@@ -5,10 +5,12 @@ use conclave_crypto::digest::{Digest, digest};
 use conclave_crypto::keys::SecretKey;
 use conclave_crypto::merkle::MerkleTree;
 use conclave_crypto::signature::{Signable, Signature, Signed};
+use conclave_engines::byzantine::EngineConfig;
 use conclave_engines::byzantine::message::{Decided, Report};
 use conclave_engines::pbft::message::{Message, OwnVotes, PrePrepare};
 use conclave_ledger::ledger::StoredBlock;
 use conclave_protocol::bundle::Salts;
+use conclave_protocol::epoch_ends::EpochEnds;
 use conclave_protocol::evidence::{Evidence, EvidenceFile};
 use conclave_protocol::frames::browse_wire::{Entry, PageEnd, Query, Reply};
 use conclave_protocol::frames::client_wire::{ClientFrame, NodeFrame};
@@ -16,7 +18,7 @@ use conclave_protocol::kv::{Answer, OperationResult, Transaction};
 use conclave_protocol::membership::{ClientEntry, Genesis, Limits, Member, Membership, Role};
 use conclave_protocol::message::{
     Attestation, Batch, BlockHeader, BlockReplies, BlockResult, Change, Checkpoint,
-    CheckpointCertificate, CheckpointVote, Rejoin, Request, RequestBody, ResultEntry,
+    CheckpointCertificate, CheckpointVote, LedgerTip, Rejoin, Request, RequestBody, ResultEntry,
     SignedRequest, result_leaf,
 };
 use conclave_protocol::outcome::{Outcome, Refusal};
@@ -405,4 +407,24 @@ impl Maker {
         let certificate = wire::encode(&self.committed(1, batch.digest()));
         vec![StoredBlock { header: receipt.header, results: vec![result], batch, certificate }]
     }
+}
+
+/// The configuration of replica 1, and its empty ledger.
+pub(super) fn first_start() -> (EngineConfig, LedgerTip) {
+    thread_local! {
+        static GENESIS: Arc<Genesis> = Arc::new(genesis());
+    }
+    let genesis = GENESIS.with(Arc::clone);
+    let tip = LedgerTip {
+        height: Sequence(0),
+        header: genesis.cluster(),
+        proof: Vec::new(),
+        membership: genesis.membership.clone(),
+        base: Sequence(0),
+        stable: None,
+        checkpoint: None,
+        pending_epoch: None,
+        epoch_ends: EpochEnds::default(),
+    };
+    (EngineConfig { id: ReplicaId(1), key: Arc::new(key(1)), genesis, seed: 7 }, tip)
 }

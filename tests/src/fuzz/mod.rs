@@ -22,10 +22,12 @@ mod targets;
 mod tendermint;
 mod tokens;
 
-pub use targets::{Target, targets};
+pub use targets::targets;
 
 use conclave_protocol::wire;
 use mutate::Mutator;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 
@@ -162,4 +164,53 @@ fn execute(
         return Err(fault(format!("it allocates {spent} bytes for {} of input", input.len())));
     }
     Ok(verdict)
+}
+
+/// Signs an input again, if it is one that can be signed.
+type Signer = Box<dyn FnMut(&[u8]) -> Option<Vec<u8>>>;
+
+/// Reads an input.
+type Reader = Box<dyn FnMut(&[u8]) -> Verdict>;
+
+/// One decoder.
+pub struct Target {
+    /// Its name.
+    pub name: &'static str,
+    /// The seeds, and after them the accepted inputs that were derived from them.
+    pub corpus: Vec<Vec<u8>>,
+    /// Whether the seeds must be accepted.
+    pub seeds_are_valid: bool,
+    /// Whether its inputs are text.
+    pub text: bool,
+    /// Whether its allocations are not checked, because it keeps state or allocates much for any input.
+    pub allocates_freely: bool,
+    /// Signs an input again.
+    sign: Option<Signer>,
+    /// Reads an input.
+    run: Reader,
+}
+
+impl Target {
+    fn new(
+        name: &'static str,
+        corpus: Vec<Vec<u8>>,
+        run: impl FnMut(&[u8]) -> Verdict + 'static,
+    ) -> Self {
+        let run = Box::new(run);
+        let (seeds_are_valid, text, allocates_freely, sign) = (true, false, false, None);
+        Self { name, corpus, seeds_are_valid, text, allocates_freely, sign, run }
+    }
+
+    fn text(mut self) -> Self {
+        self.text = true;
+        self
+    }
+}
+
+fn encoded<T: Serialize + DeserializeOwned + 'static>(name: &'static str, seeds: &[T]) -> Target {
+    let corpus = seeds.iter().map(|seed| wire::encode(seed)).collect();
+    Target::new(name, corpus, |input| match wire::decode::<T>(input, wire::FRAME_BYTES_MAX) {
+        Ok(value) => Verdict::Accepted(wire::encode(&value)),
+        Err(_) => Verdict::Refused,
+    })
 }

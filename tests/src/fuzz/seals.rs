@@ -1,7 +1,6 @@
 //! Envelopes, generations, announcements, and the files that go with sealed prefixes.
 
-use super::targets::encoded;
-use super::{Target, Verdict};
+use super::{Target, Verdict, encoded};
 use conclave_config::home::recipient_file;
 use conclave_config::saved_seal::SavedSeal;
 use conclave_crypto::encryption_key::EncryptionKey;

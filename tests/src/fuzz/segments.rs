@@ -1,9 +1,8 @@
 //! The segments of an archive, of a cluster that signs nothing. They are made here as the manual describes their bytes.
 
-use super::Verdict;
 use super::corpus::{NOW, key};
 use super::snapshots::unsigned_genesis;
-use super::targets::Target;
+use super::{Target, Verdict};
 use conclave_archive::Segment;
 use conclave_crypto::digest::digest;
 use conclave_ledger::executor::Executor;

@@ -1,21 +1,19 @@
 //! The fuzzing targets, one for each decoder of bytes that others wrote.
 
-use super::corpus::{Maker, NOW, genesis, key};
-use super::{Verdict, applications, segments, snapshots};
+use super::corpus::{Maker, NOW, first_start, genesis, key};
+use super::{Target, Verdict, applications, encoded, segments, snapshots};
 use conclave_config::genesis::text::render;
 use conclave_config::home::client_config::ClientConfig;
 use conclave_config::home::node_config::NodeConfig;
 use conclave_consensus::host::journals;
-use conclave_crypto::framing::{FrameAssembler, Hello, frame_header};
+use conclave_crypto::quic::framing::{FrameAssembler, Hello, frame_header};
 use conclave_crypto::signature::Signed;
-use conclave_engines::byzantine::EngineConfig;
 use conclave_engines::engine::{DecodeContext, Effect, Engine, Input, JournalKey, Record};
 use conclave_engines::pbft::message::Message;
 use conclave_engines::pbft::{Pbft, Progress};
 use conclave_engines::request_verifier::RequestVerifier;
 use conclave_ledger::ledger::StoredBlock;
 use conclave_ledger::state_sync::{TransferMessage, TransferRequest};
-use conclave_protocol::epoch_ends::EpochEnds;
 use conclave_protocol::evidence::EvidenceFile;
 use conclave_protocol::frames::client_wire::{ClientFrame, NodeFrame};
 use conclave_protocol::frames::feed_wire::{self, Demand, FeedId, Filter, Report};
@@ -25,8 +23,7 @@ use conclave_protocol::frames::page_wire::{
 use conclave_protocol::frames::read_batch::{ReadBatch, ReadResult, Results};
 use conclave_protocol::kv::lease_vote::Vote;
 use conclave_protocol::kv::{Transaction, call};
-use conclave_protocol::membership::Genesis;
-use conclave_protocol::message::{Batch, LedgerTip, SignedRequest};
+use conclave_protocol::message::{Batch, SignedRequest};
 use conclave_protocol::outcome::Outcome;
 use conclave_protocol::protocols::EngineKind;
 use conclave_protocol::receipt::Receipt;
@@ -34,50 +31,8 @@ use conclave_protocol::statements::certificate::verify_commit_certificate;
 use conclave_protocol::statements::view_change::Sealed;
 use conclave_protocol::types::{Epoch, ReplicaId, RequestPosition, Sequence};
 use conclave_protocol::{kind, wire};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use std::path::Path;
 use std::sync::Arc;
-
-/// Signs an input again, if it is one that can be signed.
-pub(super) type Signer = Box<dyn FnMut(&[u8]) -> Option<Vec<u8>>>;
-/// Reads an input.
-pub(super) type Reader = Box<dyn FnMut(&[u8]) -> Verdict>;
-
-/// One decoder.
-pub struct Target {
-    /// Its name.
-    pub name: &'static str,
-    /// The seeds, and after them the accepted inputs that were derived from them.
-    pub corpus: Vec<Vec<u8>>,
-    /// Whether the seeds must be accepted.
-    pub seeds_are_valid: bool,
-    /// Whether its inputs are text.
-    pub text: bool,
-    /// Whether its allocations are not checked, because it keeps state or allocates much for any input.
-    pub allocates_freely: bool,
-    /// Signs an input again.
-    pub(super) sign: Option<Signer>,
-    /// Reads an input.
-    pub(super) run: Reader,
-}
-
-impl Target {
-    pub(super) fn new(
-        name: &'static str,
-        corpus: Vec<Vec<u8>>,
-        run: impl FnMut(&[u8]) -> Verdict + 'static,
-    ) -> Self {
-        let run = Box::new(run);
-        let (seeds_are_valid, text, allocates_freely, sign) = (true, false, false, None);
-        Self { name, corpus, seeds_are_valid, text, allocates_freely, sign, run }
-    }
-
-    fn text(mut self) -> Self {
-        self.text = true;
-        self
-    }
-}
 
 /// Returns all targets.
 #[must_use]
@@ -134,17 +89,6 @@ pub fn targets() -> Vec<Target> {
     targets
 }
 
-pub(super) fn encoded<T: Serialize + DeserializeOwned + 'static>(
-    name: &'static str,
-    seeds: &[T],
-) -> Target {
-    let corpus = seeds.iter().map(|seed| wire::encode(seed)).collect();
-    Target::new(name, corpus, |input| match wire::decode::<T>(input, wire::FRAME_BYTES_MAX) {
-        Ok(value) => Verdict::Accepted(wire::encode(&value)),
-        Err(_) => Verdict::Refused,
-    })
-}
-
 /// Each message of a few bytes becomes a struct of a hundred, so allocations are not checked.
 fn etcd_txn(name: &'static str, seed: &[u8], is_valid: fn(&[u8]) -> bool) -> Target {
     let verdict =
@@ -185,26 +129,6 @@ fn replica() -> (Pbft, Vec<Effect<Message>>) {
 fn recovered(records: Vec<(JournalKey, Vec<u8>)>) -> Option<(Pbft, Vec<Effect<Message>>)> {
     let (config, tip) = first_start();
     Pbft::recover(config, records, tip, NOW).ok()
-}
-
-/// The configuration of replica 1, and its empty ledger.
-pub(super) fn first_start() -> (EngineConfig, LedgerTip) {
-    thread_local! {
-        static GENESIS: Arc<Genesis> = Arc::new(genesis());
-    }
-    let genesis = GENESIS.with(Arc::clone);
-    let tip = LedgerTip {
-        height: Sequence(0),
-        header: genesis.cluster(),
-        proof: Vec::new(),
-        membership: genesis.membership.clone(),
-        base: Sequence(0),
-        stable: None,
-        checkpoint: None,
-        pending_epoch: None,
-        epoch_ends: EpochEnds::default(),
-    };
-    (EngineConfig { id: ReplicaId(1), key: Arc::new(key(1)), genesis, seed: 7 }, tip)
 }
 
 /// Returns the replica that a message is said to come from: its signer where it names one, otherwise any but replica 1,
@@ -608,8 +532,8 @@ fn framing() -> Target {
 
 fn hello(maker: &Maker) -> Target {
     let hello = Hello {
-        version: conclave_crypto::framing::PROTOCOL_VERSION,
-        role: conclave_crypto::framing::Role::Peer,
+        version: conclave_crypto::quic::framing::PROTOCOL_VERSION,
+        role: conclave_crypto::quic::framing::Role::Peer,
         cluster: maker.cluster,
         from: 1,
         to: 2,

@@ -1,8 +1,7 @@
 //! The target for Tendermint's messages: its decoder, and an engine that keeps its state from one message to the next.
 
-use super::Verdict;
-use super::corpus::{Maker, NOW};
-use super::targets::{Target, first_start};
+use super::corpus::{Maker, NOW, first_start};
+use super::{Target, Verdict};
 use conclave_crypto::signature::Signature;
 use conclave_engines::byzantine::message::{Decided, Shared};
 use conclave_engines::engine::{Effect, Engine, Input, To};

@@ -1,8 +1,7 @@
 //! Token files, as a fence reads them.
 
-use super::Verdict;
 use super::corpus::{CLIENT, Maker, genesis, key};
-use super::targets::Target;
+use super::{Target, Verdict};
 use conclave_protocol::kv::call::{
     Call, Entry, Implied, LeaseId, OpResult, PutResult, RangeResult, Reply, Response, Revision,
     TxnResult,

@@ -10,12 +10,13 @@ use conclave_client_lib::{ApplicationError, Client, ClientError, Replied};
 use conclave_config::program::terminal::for_terminal;
 use conclave_protocol::applications::{Failure, Kind};
 use conclave_protocol::outcome::Refusal;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::{Instant, SystemTime};
 
 use super::calls::{Call, CallId, Finding};
+use super::invocation::{Audience, Invocation, Wrapping};
 use super::site::{Reply, Site};
 use crate::cli::common::json_input::check_json;
 use crate::cli::common::sealed_values::with_inputs_opened;
@@ -25,37 +26,12 @@ pub(super) struct Named {
     name: String,
 }
 
-/// A call or a query, as the form has it.
-#[derive(Clone, Deserialize)]
-pub(super) struct Invocation {
-    pub name: String,
-    /// JSON as it was typed. It stays text both ways, because a browser rounds numbers of more than 53 bits.
-    pub input: String,
-    pub wrap: Option<Wrapping>,
-}
-
 /// A press of the button that sends a call.
 #[derive(Deserialize)]
 pub(super) struct Press {
     asked: Invocation,
     /// The calls whose outcome the page has not shown yet.
     open: Vec<CallId>,
-}
-
-/// The secret fields that the form has marked, and the user's choices for them.
-#[derive(Clone, PartialEq, Deserialize)]
-pub(super) struct Wrapping {
-    fields: Vec<String>,
-    about: String,
-    seal: Audience,
-}
-
-/// A seal with which this client's organization can wrap.
-#[derive(Clone, PartialEq, Serialize, Deserialize)]
-struct Audience {
-    prefix: String,
-    /// The other organizations that can read its envelopes.
-    readers: BTreeSet<String>,
 }
 
 /// Replies with samples of an application's calls and queries, their secret fields, the signer, and the possible readers.
@@ -142,25 +118,6 @@ pub(super) async fn look_up(State(site): State<Site>, Json(id): Json<CallId>) ->
     Ok(Json(site.calls.lock().state(&id, found, SystemTime::now())))
 }
 
-impl Invocation {
-    fn checked_input(&self) -> Result<&str, String> {
-        let input = self.input.trim();
-        check_json("input", input).map(|_| input).map_err(|failure| failure.message)
-    }
-
-    /// The client that wraps its secret fields.
-    fn client(&self, site: &Site) -> Client {
-        let client =
-            Client::clone(&site.client).with_remedy(|_| "choose who may read it".to_owned());
-        let Some(Wrapping { mut fields, about, seal }) = self.wrap.clone() else { return client };
-        fields.retain(|it| has_field(self.input.trim(), it));
-        if fields.is_empty() {
-            return client;
-        }
-        client.with_wrap(Wrap::new(fields, about, seal.readers).under(seal.prefix))
-    }
-}
-
 /// What the result of an attempt or of a lookup says about a call.
 async fn finding(
     client: &Client,
@@ -227,4 +184,23 @@ fn replied_json<T>(result: &Replied<T>, is_refused: bool, text: &str) -> Value {
         "position": result.position(),
         "receipt": result.receipt().and_then(|receipt| String::from_utf8(receipt).ok()),
     })
+}
+
+impl Invocation {
+    fn checked_input(&self) -> Result<&str, String> {
+        let input = self.input.trim();
+        check_json("input", input).map(|_| input).map_err(|failure| failure.message)
+    }
+
+    /// The client that wraps its secret fields.
+    fn client(&self, site: &Site) -> Client {
+        let client =
+            Client::clone(&site.client).with_remedy(|_| "choose who may read it".to_owned());
+        let Some(Wrapping { mut fields, about, seal }) = self.wrap.clone() else { return client };
+        fields.retain(|it| has_field(self.input.trim(), it));
+        if fields.is_empty() {
+            return client;
+        }
+        client.with_wrap(Wrap::new(fields, about, seal.readers).under(seal.prefix))
+    }
 }

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use std::collections::VecDeque;
 use std::time::{Duration, SystemTime};
 
-use super::calling::Invocation;
+use super::invocation::Invocation;
 
 /// The most calls that are kept.
 const CALLS_MAX: usize = 64;

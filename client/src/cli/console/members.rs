@@ -9,24 +9,17 @@ use conclave_protocol::governance::{
     self, ClientRow, Closed, Motion, Operation, Overview, Proposal, Seating,
 };
 use conclave_protocol::membership::Member;
-use conclave_protocol::types::ClientId;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
-use super::site::{Reply, Site};
+use super::site::{Owner, Reply, Site};
 use crate::cli::governance::any_proposal::AnyProposal;
 use crate::cli::governance::{ask, configuring, report, vote};
 use crate::cli::output::Failure;
 
 /// The most closed proposals that the page lists.
 const CLOSED_MAX: usize = 8;
-
-/// The key with which the console votes.
-pub(super) struct Owner {
-    pub key: ClientId,
-    pub client: Client,
-}
 
 #[derive(Deserialize)]
 struct Approval {

@@ -15,6 +15,7 @@
 //! | `ledger*`       | keys, their changes and histories, blocks and receipts          |
 //! | `difference`    | what changed between two versions of a value                    |
 //! | `applications`  | deployments with their votes, and calls and queries             |
+//! | `invocation`    | a call or a query, as the page sends it                         |
 //! | `calls`         | keeps one idempotency key for an input until it has an outcome  |
 //! | `tables`        | the rows of an application as a grid and as a file              |
 //! | `members`       | organizations, clients and proposals, and an owner's vote       |
@@ -31,6 +32,7 @@ pub(in crate::cli) mod demonstration;
 mod difference;
 mod feed;
 mod grid;
+mod invocation;
 mod ledger;
 mod ledger_changes;
 mod ledger_receipts;
@@ -54,8 +56,8 @@ use std::path::PathBuf;
 use super::common::Common;
 use super::common::visibility::Visibility;
 use super::output::{Failure, print};
-use members::Owner;
 pub use server::Page;
+use site::Owner;
 
 /// Arguments of `view`.
 #[derive(Debug, Args)]

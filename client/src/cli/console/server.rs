@@ -31,8 +31,7 @@ use tempfile::NamedTempFile;
 use tokio::net::TcpListener;
 
 use super::demonstration::{Ask, Demonstration};
-use super::members::Owner;
-use super::site::{Reply, Site};
+use super::site::{Owner, Reply, Site};
 use super::{
     applications, assets, chain, ledger, ledger_changes, ledger_receipts, members, replay, tables,
 };

@@ -3,6 +3,7 @@
 use axum::Json;
 use axum::response::{IntoResponse, Response};
 use conclave_client_lib::Client;
+use conclave_protocol::types::ClientId;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::fmt::Display;
@@ -11,7 +12,6 @@ use std::sync::Arc;
 use super::calls::Calls;
 use super::demonstration::Demonstration;
 use super::feed::Feed;
-use super::members::Owner;
 use super::signers::ShownSigners;
 
 /// The state of every route.
@@ -46,4 +46,10 @@ impl IntoResponse for Problem {
     fn into_response(self) -> Response {
         Json(json!({ "error": self.0 })).into_response()
     }
+}
+
+/// The key with which the console votes.
+pub(super) struct Owner {
+    pub key: ClientId,
+    pub client: Client,
 }

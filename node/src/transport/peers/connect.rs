@@ -1,14 +1,15 @@
 //! Dials and accepts connections between replicas, and exchanges the hellos that make a connection count.
 
-use std::net::SocketAddr;
+use super::dialling::reach;
+use super::handshake_failures::{closed_because, describe_failure, log_failed_handshake};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use conclave_config::dial::{ATTEMPT_DELAY, Host, connect_first, in_turn};
+use conclave_config::dial::Host;
 use conclave_crypto::framing::CloseCode;
 use conclave_crypto::versions::WireProtocol;
 use conclave_crypto::{PublicKey, TlsRefusal, tls};
-use quinn::{Connection, ConnectionError, RecvStream, SendStream, VarInt};
+use quinn::{Connection, RecvStream, SendStream, VarInt};
 use rand::RngExt as _;
 use tokio::time::{sleep, timeout};
 
@@ -156,36 +157,6 @@ fn refuse(mesh: &Mesh, connection: &Connection, end: End) {
     }
 }
 
-pub(super) fn log_failed_handshake(mesh: &Mesh, address: SocketAddr, reason: &str) {
-    if let Some(others) = mesh.warnings.pass() {
-        tracing::warn!(%address, reason, others, "a peer's connection was not made");
-    }
-}
-
-pub(super) fn closed_because(connection: &Connection) -> String {
-    connection.close_reason().map_or_else(String::new, |error| describe_failure(&error))
-}
-
-/// Why a connection was not made, and what to do about it.
-fn describe_failure(error: &ConnectionError) -> String {
-    let told = match TlsRefusal::of(error) {
-        Some(TlsRefusal::OwnKey) => {
-            "it does not accept this replica's key: compare the genesis files of both, and see `conclave members --current`"
-        }
-        Some(TlsRefusal::OtherKey) => {
-            "it does not have the key of this replica's entry for it: it runs with a key from before a rotation, or another \
-             replica or another cluster is at this address"
-        }
-        Some(TlsRefusal::Protocol) => {
-            "it does not speak the protocol between replicas: the ports for replicas and for \
-             clients are mixed up, or it is older than release 0.8; then upgrade all replicas to 0.8 first, or stop \
-             them all and start the new release on their homes"
-        }
-        Some(TlsRefusal::Other(_)) | None => return error.to_string(),
-    };
-    told.to_owned()
-}
-
 /// Makes the addresses of a member that dials this replica known to the gate, before it dials.
 pub(super) async fn preadmit_member(mesh: Arc<Mesh>, entry: Arc<Peer>) {
     let mut stopping = mesh.stop.subscribe();
@@ -280,44 +251,4 @@ async fn call(
         }
         Err(_) => Err("no hello in time".to_owned()),
     }
-}
-
-/// Looks a host up and connects to one of its addresses, without a hello.
-pub(super) async fn reach(
-    mesh: &Arc<Mesh>,
-    host: &mut Host,
-    mut config: quinn::ClientConfig,
-) -> Result<Connection, String> {
-    let found = timeout(mesh.limits.hello_time, host.addresses(sleep(ATTEMPT_DELAY)))
-        .await
-        .map_err(|_| "no name server responds".to_owned())?
-        .map_err(|error| format!("its host is not found: {error}"))?;
-    let addresses = in_turn(&found, Some(mesh.endpoint.address.ip()));
-    config.transport_config(mesh.limits.transport.config());
-    let connect = |address| connect(mesh, config.clone(), address);
-    let connected = connect_first(addresses, connect, || sleep(ATTEMPT_DELAY)).await;
-    connected.map_err(|reasons| told_once(&reasons))
-}
-
-async fn connect(
-    mesh: &Arc<Mesh>,
-    config: quinn::ClientConfig,
-    address: SocketAddr,
-) -> Result<Connection, String> {
-    let endpoint = mesh.dialling.endpoint(&mesh.thread, address)?;
-    let connecting = endpoint
-        .connect_with(config, address, tls::SERVER_NAME)
-        .map_err(|error| error.to_string())?;
-    match timeout(mesh.limits.hello_time, connecting).await {
-        Ok(connected) => connected.map_err(|error| describe_failure(&error)),
-        Err(_) => Err("no reply".to_owned()),
-    }
-}
-
-/// Joins the reasons why several addresses failed; equal ones are named once.
-fn told_once(reasons: &[String]) -> String {
-    let mut reasons = reasons.to_vec();
-    reasons.sort();
-    reasons.dedup();
-    reasons.join("; ")
 }

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 use super::super::inbound::{End, FrameReader};
 use super::super::lane::{Lane, write_lane};
-use super::connect::{closed_because, log_failed_handshake};
+use super::handshake_failures::{closed_because, log_failed_handshake};
 use super::transfers::Transfers;
 use super::{Class, Live, Member, Mesh, PeerEvent, candidacy, clock};
 

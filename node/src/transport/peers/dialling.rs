@@ -1,12 +1,18 @@
-//! The sockets from which peers are dialled.
+//! Connects to a peer's host, from a socket that reaches it.
 //!
 //! For most peers this is the socket on which the replica listens. But a socket of one address family reaches no host
 //! of the other, and one that is bound to loopback reaches no other machine: for those peers another socket is opened
 //! when it is first needed.
 
+use super::Mesh;
+use super::handshake_failures::describe_failure;
+use conclave_config::dial::{ATTEMPT_DELAY, Host, connect_first, in_turn};
+use conclave_crypto::quic::tls;
 use parking_lot::Mutex;
+use quinn::Connection;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
+use tokio::time::{sleep, timeout};
 
 use conclave_crypto::transport_limits::MTU_MAX;
 use quinn::{Endpoint, EndpointConfig};
@@ -67,6 +73,46 @@ fn reaches(from: IpAddr, to: IpAddr) -> bool {
     let same_family = from.is_ipv4() == to.is_ipv4();
     (same_family && (to.is_loopback() || !from.is_loopback()))
         || from == IpAddr::V6(Ipv6Addr::UNSPECIFIED)
+}
+
+/// Looks a host up and connects to one of its addresses, without a hello.
+pub(super) async fn reach(
+    mesh: &Arc<Mesh>,
+    host: &mut Host,
+    mut config: quinn::ClientConfig,
+) -> Result<Connection, String> {
+    let found = timeout(mesh.limits.hello_time, host.addresses(sleep(ATTEMPT_DELAY)))
+        .await
+        .map_err(|_| "no name server responds".to_owned())?
+        .map_err(|error| format!("its host is not found: {error}"))?;
+    let addresses = in_turn(&found, Some(mesh.endpoint.address.ip()));
+    config.transport_config(mesh.limits.transport.config());
+    let connect = |address| connect(mesh, config.clone(), address);
+    let connected = connect_first(addresses, connect, || sleep(ATTEMPT_DELAY)).await;
+    connected.map_err(|reasons| told_once(&reasons))
+}
+
+async fn connect(
+    mesh: &Arc<Mesh>,
+    config: quinn::ClientConfig,
+    address: SocketAddr,
+) -> Result<Connection, String> {
+    let endpoint = mesh.dialling.endpoint(&mesh.thread, address)?;
+    let connecting = endpoint
+        .connect_with(config, address, tls::SERVER_NAME)
+        .map_err(|error| error.to_string())?;
+    match timeout(mesh.limits.hello_time, connecting).await {
+        Ok(connected) => connected.map_err(|error| describe_failure(&error)),
+        Err(_) => Err("no reply".to_owned()),
+    }
+}
+
+/// Joins the reasons why several addresses failed; equal ones are named once.
+fn told_once(reasons: &[String]) -> String {
+    let mut reasons = reasons.to_vec();
+    reasons.sort();
+    reasons.dedup();
+    reasons.join("; ")
 }
 
 #[cfg(test)]

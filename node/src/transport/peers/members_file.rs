@@ -5,6 +5,7 @@
 //! with the byte [`TAG`]; the peer sends the file on a stream of its own and ends that. No hello is exchanged, and the
 //! connection never counts as the peer's.
 
+use super::dialling::reach;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ use conclave_crypto::{PublicKey, SecretKey, TlsRefusal, tls};
 use quinn::Connection;
 use tokio::time::timeout;
 
-use super::{Mesh, PeerMeshHandle, connect};
+use super::{Mesh, PeerMeshHandle};
 
 /// The first byte of the stream that asks.
 pub(super) const TAG: u8 = 4;
@@ -77,7 +78,7 @@ async fn fetch(
         None => tls::unpinned_client_config(own, WireProtocol::Peer),
     };
     let mut host = Host::new(address, Arc::clone(&mesh.resolver));
-    let connection = connect::reach(mesh, &mut host, config.ok()?).await.ok()?;
+    let connection = reach(mesh, &mut host, config.ok()?).await.ok()?;
     let file = request(&connection).await;
     if own.public() == mesh.key.public() {
         let refusal = connection.close_reason().as_ref().and_then(TlsRefusal::of);

@@ -1,14 +1,12 @@
 //! The final checks that belong to no load.
 
 use super::member::{Member, Role};
+use super::verdict::{Verdict, require, run_at_length, succeeded};
 use super::world::{FOUNDERS, HARBOR, SEALED_MARKER, World, concurrently};
 use crate::shell::Shell;
-use crate::{Outcome, wait};
+use crate::wait;
 use std::collections::BTreeSet;
 use std::time::Duration;
-
-/// The result of a check: a summary for the report, or the fault.
-pub(super) type Verdict = Result<String, String>;
 
 /// A value that is not sealed, and that a working search for markers therefore finds.
 const PUBLIC_MARKER: &str = "marker-that-is-plain";
@@ -132,23 +130,6 @@ pub(super) fn doctor(world: &World, limit: Duration) -> Verdict {
         })?;
     }
     Ok("finds nothing wrong".to_owned())
-}
-
-/// Fails a check with this fault unless the condition holds.
-pub(super) fn require(holds: bool, fault: impl FnOnce() -> String) -> Result<(), String> {
-    if holds { Ok(()) } else { Err(fault()) }
-}
-
-/// Runs a script whose work grows with the length of the siege.
-pub(super) fn run_at_length(world: &World, shell: &Shell, script: &str) -> Result<Outcome, String> {
-    succeeded(shell.attempt_within(world.ledger_deadline(), script))
-}
-
-/// Fails a check with a command's output unless the command has succeeded.
-fn succeeded(outcome: Outcome) -> Result<Outcome, String> {
-    let Outcome { code, stdout, stderr, .. } = &outcome;
-    require(*code == 0, || format!("exit code {code}: {} {}", stdout.trim(), stderr.trim()))?;
-    Ok(outcome)
 }
 
 /// Lists the files that hold this text. The exit code says nothing, since a running replica may delete a file meanwhile.

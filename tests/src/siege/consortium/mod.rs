@@ -13,6 +13,7 @@
 //! | `loads`        | one file for each kind of work, with its setup and its final checks            |
 //! | `steps`        | the operators' procedures, and their random order                              |
 //! | `checks`       | the final checks that belong to no load                                        |
+//! | `verdict`      | the result of a final check                                                    |
 //!
 //! A seed fixes the roles, the steps and who takes them. It cannot fix the timing of real processes.
 
@@ -26,13 +27,14 @@ mod steps;
 #[cfg(test)]
 mod tests;
 mod timeline;
+mod verdict;
 mod world;
 
 use super::Order;
-use checks::Verdict;
 use loads::{Loads, Workers};
 use std::time::{Duration, Instant};
 use steps::Schedule;
+use verdict::Verdict;
 use world::World;
 
 /// The time between two steps, in which the loads work on what the last step has left.

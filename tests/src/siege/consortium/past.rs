@@ -1,7 +1,7 @@
 //! Checks the past at two drawn heights: the rows against an execution of the blocks, and the changes against the rows.
 
-use super::checks::{Verdict, require, run_at_length};
 use super::member::Role;
+use super::verdict::{Verdict, require, run_at_length};
 use super::world::{HARBOR, World};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};

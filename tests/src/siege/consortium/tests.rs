@@ -2,8 +2,9 @@
 
 use super::loads::{Load, Loads};
 use super::member::Role;
+use super::verdict::Verdict;
 use super::world::{CARRIER, HARBOR, INSURER, SEALED_MARKER, World};
-use super::{Order, Verdict, checks, consortium, judge, run};
+use super::{Order, checks, consortium, judge, run};
 use crate::seed;
 use conclave_protocol::protocols::Protocol;
 use std::time::Duration;

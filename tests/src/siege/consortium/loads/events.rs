@@ -3,8 +3,8 @@
 
 use super::invoices::{events, same_events};
 use super::{Load, Workers};
-use crate::siege::consortium::checks::Verdict;
 use crate::siege::consortium::organization::Organization;
+use crate::siege::consortium::verdict::Verdict;
 use crate::siege::consortium::world::{FOUNDERS, HARBOR, INSURER, World};
 use crate::wait;
 use parking_lot::Mutex;

@@ -2,7 +2,7 @@
 //! Every other round first starts an import that is killed.
 
 use super::{Load, Workers};
-use crate::siege::consortium::checks::{Verdict, require};
+use crate::siege::consortium::verdict::{Verdict, require};
 use crate::siege::consortium::world::{CARRIER, CUSTOMS, SEALED_MARKER, Seal, World};
 use parking_lot::Mutex;
 use serde_json::json;

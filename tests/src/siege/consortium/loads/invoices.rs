@@ -2,8 +2,8 @@
 //! Customs always wins, so the rate of Insurer has to stay secret.
 
 use super::{Load, Workers};
-use crate::siege::consortium::checks::{Verdict, require};
 use crate::siege::consortium::organization::Organization;
+use crate::siege::consortium::verdict::{Verdict, require};
 use crate::siege::consortium::world::{
     CARRIER, CUSTOMS, HARBOR, INSURER, SEALED_MARKER, Seal, World,
 };

@@ -1,7 +1,7 @@
 //! Harbor and Carrier share a lock. Each job appends its fencing token to one file when it begins, and when it ends.
 
 use super::{Load, Workers};
-use crate::siege::consortium::checks::{Verdict, require};
+use crate::siege::consortium::verdict::{Verdict, require};
 use crate::siege::consortium::world::{CARRIER, HARBOR, World};
 use std::sync::Arc;
 use std::time::Duration;

@@ -3,7 +3,7 @@
 use super::{Load, Workers};
 use crate::Running;
 use crate::postgres::Postgres;
-use crate::siege::consortium::checks::Verdict;
+use crate::siege::consortium::verdict::Verdict;
 use crate::siege::consortium::world::{CARRIER, World};
 use parking_lot::Mutex;
 use std::sync::{Arc, OnceLock};

@@ -10,7 +10,7 @@ mod workers;
 
 pub(super) use workers::Workers;
 
-use super::checks::Verdict;
+use super::verdict::Verdict;
 use super::world::World;
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
 //! Payments in the bank. Each goes to an account of its own, whose balance shows how often it has happened.
 
 use super::{Load, Workers};
-use crate::siege::consortium::checks::{Verdict, require};
 use crate::siege::consortium::organization::Organization;
+use crate::siege::consortium::verdict::{Verdict, require};
 use crate::siege::consortium::world::{CARRIER, CUSTOMS, FOUNDERS, HARBOR, INSURER, World};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
