@@ -13,12 +13,12 @@ mod stranger;
 
 use bytes::Bytes;
 use conclave_config::dial::{ATTEMPT_DELAY, Host, Resolver, connect_first, in_turn};
-use conclave_crypto::TlsRefusal;
 use conclave_crypto::digest::Digest;
-use conclave_crypto::framing::{
+use conclave_crypto::quic::TlsRefusal;
+use conclave_crypto::quic::framing::{
     CloseCode, FRAME_HEADER, FrameAssembler, Hello, PROTOCOL_VERSION, Role, frame_header,
 };
-use conclave_crypto::tls::SERVER_NAME;
+use conclave_crypto::quic::tls::SERVER_NAME;
 use conclave_protocol::in_flight::{Transmission, Unacknowledged};
 use conclave_protocol::message::EpochEnd;
 use conclave_protocol::types::ReplicaId;

@@ -1,6 +1,6 @@
 //! The client's UDP sockets: one per address family, shared by all its connections.
 
-use conclave_crypto::transport_limits::MTU_MAX;
+use conclave_crypto::quic::transport_limits::MTU_MAX;
 use parking_lot::Mutex;
 use quinn::{Endpoint, EndpointConfig, TokioRuntime};
 use socket2::{Domain, Protocol, Socket, Type};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use conclave_crypto::tls::{
+use conclave_crypto::quic::tls::{
     Alpn, SERVER_NAME, client_config, from_spki, peer_key, server_config, spki,
 };
 use conclave_crypto::versions::WireProtocol;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_crypto::transport_limits::TransportLimits;
+use conclave_crypto::quic::transport_limits::TransportLimits;
 use quinn_proto::congestion::CubicConfig;
 use quinn_proto::{StreamId, TransportConfig};
 

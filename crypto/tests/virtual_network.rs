@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
 use conclave_crypto::SecretKey;
-use conclave_crypto::tls::{SERVER_NAME, client_config, server_config};
+use conclave_crypto::quic::tls::{SERVER_NAME, client_config, server_config};
 use quinn_proto::{
     Connection, ConnectionHandle, DatagramEvent, Dir, EcnCodepoint, Endpoint, EndpointConfig,
     Event, StreamEvent, StreamId, TransportConfig,

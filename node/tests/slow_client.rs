@@ -4,9 +4,9 @@
 
 use crate::ledger_commands::Cluster;
 use conclave_config::home::node_config::NodeHome;
-use conclave_crypto::framing::{FRAME_HEADER, Hello, PROTOCOL_VERSION, Role, frame_header};
-use conclave_crypto::tls;
-use conclave_crypto::transport_limits::TransportLimits;
+use conclave_crypto::quic::framing::{FRAME_HEADER, Hello, PROTOCOL_VERSION, Role, frame_header};
+use conclave_crypto::quic::tls;
+use conclave_crypto::quic::transport_limits::TransportLimits;
 use conclave_crypto::versions::WireProtocol;
 use conclave_engines::byzantine::EngineConfig;
 use conclave_engines::pbft::Pbft;

@@ -1,10 +1,11 @@
 //! A raw connection to a replica, by which tests send what no correct peer or client would.
 
-use conclave_crypto::framing::{CloseCode, Hello, PROTOCOL_VERSION, Role, frame_header};
+use conclave_crypto::Digest;
 use conclave_crypto::keys::{PublicKey, SecretKey};
-use conclave_crypto::transport_limits::TransportLimits;
+use conclave_crypto::quic::framing::{CloseCode, Hello, PROTOCOL_VERSION, Role, frame_header};
+use conclave_crypto::quic::tls;
+use conclave_crypto::quic::transport_limits::TransportLimits;
 use conclave_crypto::versions::WireProtocol;
-use conclave_crypto::{Digest, tls};
 use conclave_protocol::types::ReplicaId;
 use quinn::{Connection, ConnectionError, Endpoint, RecvStream, SendStream};
 use std::net::{Ipv4Addr, SocketAddr};

@@ -4,8 +4,8 @@
 use crate::Cluster;
 use crate::quic::{RawConnection, To, frame};
 use conclave_crypto::Digest;
-use conclave_crypto::framing::FRAME_HEADER;
 use conclave_crypto::keys::SecretKey;
+use conclave_crypto::quic::framing::FRAME_HEADER;
 use conclave_protocol::frames::client_wire::{ClientFrame, NodeFrame, StatusDetails};
 use conclave_protocol::frames::seal_wire;
 use conclave_protocol::message::{Request, RequestBody, SignedRequest};

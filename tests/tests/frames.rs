@@ -1,7 +1,7 @@
 //! Bytes that no correct peer or client sends, on connections that passed the handshake.
 
-use conclave_crypto::framing::{CloseCode, Hello, Role};
 use conclave_crypto::keys::SecretKey;
+use conclave_crypto::quic::framing::{CloseCode, Hello, Role};
 use conclave_tests::quic::{BODY_STREAM, RawConnection, To, block_on, frame};
 use conclave_tests::{Cluster, audit, wait};
 use rand::{Rng as _, RngExt as _, SeedableRng as _};

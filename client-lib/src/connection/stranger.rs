@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 use conclave_config::dial::Host;
-use conclave_crypto::framing::{CloseCode, FRAME_HEADER, Hello, frame_header};
+use conclave_crypto::quic::framing::{CloseCode, FRAME_HEADER, Hello, frame_header};
 use conclave_protocol::frames::client_wire::{ClientFrame, NodeFrame};
 use conclave_protocol::frames::epoch_wire::EPOCH_ENDS_MAX;
 use conclave_protocol::frames::seal_wire;

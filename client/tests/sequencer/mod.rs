@@ -16,12 +16,12 @@ use conclave_config::testnet::{Testnet, TestnetOptions, testnet};
 use conclave_consensus::host::seal_announcement;
 use conclave_consensus::server::browse_server::BrowseServer;
 use conclave_crypto::digest::Digest;
-use conclave_crypto::framing::{
+use conclave_crypto::keys::SecretKey;
+use conclave_crypto::quic::framing::{
     CloseCode, FrameAssembler, Hello, PROTOCOL_VERSION, Role, frame_header,
 };
-use conclave_crypto::keys::SecretKey;
-use conclave_crypto::tls::{Alpn, peer_key, server_config};
-use conclave_crypto::transport_limits::TransportLimits;
+use conclave_crypto::quic::tls::{Alpn, peer_key, server_config};
+use conclave_crypto::quic::transport_limits::TransportLimits;
 use conclave_crypto::versions::{Capability, WireProtocol};
 use conclave_ledger::executor::Executor;
 use conclave_ledger::memory_storage::MemoryStorage;

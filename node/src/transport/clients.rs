@@ -20,9 +20,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use bytes::Bytes;
-use conclave_crypto::framing::{CloseCode, Hello, Role};
+use conclave_crypto::quic::framing::{CloseCode, Hello, Role};
+use conclave_crypto::quic::tls;
 use conclave_crypto::versions::{Capability, Version, WireProtocol};
-use conclave_crypto::{Digest, PublicKey, SecretKey, tls};
+use conclave_crypto::{Digest, PublicKey, SecretKey};
 use conclave_protocol::types::ReplicaId;
 use tokio::sync::Semaphore;
 
@@ -62,7 +63,7 @@ pub struct ClientEndpointConfig {
     pub port: Port,
     /// Digest of the genesis.
     pub cluster: Digest,
-    /// Protocol version, normally [`PROTOCOL_VERSION`](conclave_crypto::framing::PROTOCOL_VERSION).
+    /// Protocol version, normally [`PROTOCOL_VERSION`](conclave_crypto::quic::framing::PROTOCOL_VERSION).
     pub version: u16,
     /// Which keys may connect.
     pub allowed: ClientRegistry,

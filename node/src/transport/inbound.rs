@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use conclave_crypto::framing::{
+use conclave_crypto::quic::framing::{
     CloseCode, FRAME_HEADER, FrameAssembler, Hello, HelloFault, frame_header,
 };
 use quinn::{ReadError, ReadExactError, RecvStream, SendStream, WriteError};

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use bytes::{Bytes, BytesMut};
-use conclave_crypto::framing::{FRAME_HEADER, frame_header};
+use conclave_crypto::quic::framing::{FRAME_HEADER, frame_header};
 use conclave_protocol::in_flight::{Transmission, Unacknowledged};
 use quinn::{SendStream, WriteError};
 use tokio::sync::Notify;
@@ -333,7 +333,7 @@ impl LaneWaker {
         let mut lanes = Vec::new();
         loop {
             self.notify.notified().await;
-            // Cleared before the list is read: a thread that lists a lane afterwards rings again.
+            // Cleared before the list is read: a thread that lists a lane afterwards wakes it again.
             self.woken.store(false, Ordering::Release);
             std::mem::swap(&mut lanes, &mut *self.waiting.lock());
             for lane in lanes.drain(..) {

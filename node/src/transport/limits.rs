@@ -4,7 +4,7 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use conclave_crypto::transport_limits::TransportLimits;
+use conclave_crypto::quic::transport_limits::TransportLimits;
 use conclave_crypto::{SecretKey, digest};
 use conclave_protocol::allowance::Allowance;
 use conclave_protocol::configuration::{Configuration, GOVERNANCE_BYTES_MAX};
@@ -207,7 +207,9 @@ pub(super) fn endpoint_config(
     let mut config = EndpointConfig::new(Arc::new(reset));
     config.cid_generator(move || Box::new(HashedConnectionIdGenerator::from_key(ids)));
     config
-        .max_udp_payload_size(limits.mtu.clamp(1472, conclave_crypto::transport_limits::MTU_MAX))
+        .max_udp_payload_size(
+            limits.mtu.clamp(1472, conclave_crypto::quic::transport_limits::MTU_MAX),
+        )
         .expect("the packet size was clamped to what QUIC allows");
     config
 }

@@ -5,9 +5,9 @@
 //! runs on the transport's thread and must only hand on.
 //!
 //! # Shape
-//! - [`thread`]: one thread, one single-threaded tokio runtime, one `LaneWaker`. A sender on another thread wakes the
-//!   runtime at most once for everything that it queues before the runtime looks.
-//! - `lane`: the bounded queue of one class of frames to one receiver, and its coalescing writer.
+//! - [`thread`]: one thread, one single-threaded tokio runtime.
+//! - `lane`: the bounded queue of one class of frames to one receiver, and its coalescing writer. A sender on another
+//!   thread wakes the runtime at most once for everything that it queues before the runtime looks (`LaneWaker`).
 //! - `port`: a port that is bound before anything listens.
 //! - `socket`: the UDP socket, with fewer system calls.
 //! - `inbound`: the reader of one stream: frames, deadlines, credit.
@@ -43,7 +43,7 @@ use std::io;
 use std::net::SocketAddr;
 
 use bytes::Bytes;
-use conclave_crypto::tls::TlsError;
+use conclave_crypto::quic::tls::TlsError;
 
 pub use abuse::AbuseBudget;
 pub use clients::{

@@ -32,9 +32,10 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use conclave_config::dial::Resolver;
-use conclave_crypto::framing::{CloseCode, Hello, Role};
+use conclave_crypto::quic::framing::{CloseCode, Hello, Role};
+use conclave_crypto::quic::tls;
 use conclave_crypto::versions::{Capability, Version, WireProtocol};
-use conclave_crypto::{Digest, PublicKey, SecretKey, tls};
+use conclave_crypto::{Digest, PublicKey, SecretKey};
 use conclave_engines::engine::{Engine, To};
 use conclave_engines::links::Links;
 use conclave_protocol::candidacy::Candidacy;
@@ -86,7 +87,7 @@ pub struct PeerMeshConfig {
     pub peers: BTreeMap<ReplicaId, Peer>,
     /// Digest of the genesis.
     pub cluster: Digest,
-    /// Protocol version, normally [`PROTOCOL_VERSION`](conclave_crypto::framing::PROTOCOL_VERSION).
+    /// Protocol version, normally [`PROTOCOL_VERSION`](conclave_crypto::quic::framing::PROTOCOL_VERSION).
     pub version: u16,
     /// The budgets that limit how much useless work each peer can cause.
     pub abuse_budget: Arc<AbuseBudget>,

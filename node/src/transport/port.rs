@@ -7,7 +7,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::Once;
 
-use conclave_crypto::transport_limits::REPLICA_SOCKET_BUFFER as SOCKET_BUFFER;
+use conclave_crypto::quic::transport_limits::REPLICA_SOCKET_BUFFER as SOCKET_BUFFER;
 use socket2::{Domain, Protocol, Socket, Type};
 
 use super::TransportError;

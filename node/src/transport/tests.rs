@@ -11,9 +11,10 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use conclave_crypto::framing::{CloseCode, Hello, frame_header};
-use conclave_crypto::transport_limits::TransportLimits;
-use conclave_crypto::{Digest, PublicKey, SecretKey, tls};
+use conclave_crypto::quic::framing::{CloseCode, Hello, frame_header};
+use conclave_crypto::quic::tls;
+use conclave_crypto::quic::transport_limits::TransportLimits;
+use conclave_crypto::{Digest, PublicKey, SecretKey};
 use quinn::{Connection, ConnectionError, Endpoint, RecvStream, SendStream};
 
 use super::*;

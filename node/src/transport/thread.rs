@@ -4,18 +4,18 @@
 //! no lock inside quinn is ever contended. Peers and clients may share a thread or have one each; sharing saves
 //! wake-ups where processors are few.
 
-use super::lane::LaneWaker;
 use parking_lot::{Mutex, MutexGuard};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use conclave_crypto::framing::CloseCode;
+use conclave_crypto::quic::framing::CloseCode;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::watch;
 
 use super::TransportError;
+use super::lane::LaneWaker;
 use super::socket::Socket;
 use super::timer::PatientRuntime;
 

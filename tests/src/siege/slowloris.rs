@@ -7,8 +7,8 @@
 use super::{Order, Report, Siege};
 use crate::cluster::Cluster;
 use crate::quic::{BODY_STREAM, RawConnection, To};
-use conclave_crypto::framing::{Hello, PROTOCOL_VERSION, Role};
 use conclave_crypto::keys::SecretKey;
+use conclave_crypto::quic::framing::{Hello, PROTOCOL_VERSION, Role};
 use conclave_crypto::{Digest, PublicKey};
 use conclave_protocol::membership::Member;
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};

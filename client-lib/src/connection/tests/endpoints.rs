@@ -8,7 +8,7 @@ use conclave_config::dial::{Host, system_resolver};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::{PublicKey, SecretKey};
 use conclave_crypto::quic::framing::{FRAME_HEADER, Hello, PROTOCOL_VERSION, Role, frame_header};
-use conclave_crypto::tls::{client_config, server_config};
+use conclave_crypto::quic::tls::{client_config, server_config};
 use conclave_protocol::types::ReplicaId;
 use std::net::{Ipv4Addr, Ipv6Addr};
 

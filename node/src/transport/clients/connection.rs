@@ -4,9 +4,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use conclave_crypto::framing::{CloseCode, Hello};
+use conclave_crypto::PublicKey;
+use conclave_crypto::quic::framing::{CloseCode, Hello};
+use conclave_crypto::quic::{TlsRefusal, tls};
 use conclave_crypto::versions::WireProtocol;
-use conclave_crypto::{PublicKey, TlsRefusal, tls};
 use quinn::{Connection, ConnectionError, RecvStream, SendStream, TransportErrorCode};
 use tokio::time::timeout;
 

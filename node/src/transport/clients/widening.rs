@@ -1,7 +1,7 @@
 //! Gives the wide window to a few clients that the narrow one holds back. If all had it, they could make a replica hold
 //! gigabytes.
 
-use conclave_crypto::transport_limits::{NARROW_WINDOW, TransportLimits};
+use conclave_crypto::quic::transport_limits::{NARROW_WINDOW, TransportLimits};
 use quinn::Connection;
 use std::time::Duration;
 use tokio::sync::Semaphore;

@@ -1,20 +1,21 @@
 //! Dials and accepts connections between replicas, and exchanges the hellos that make a connection count.
 
-use super::dialling::reach;
-use super::handshake_failures::{closed_because, describe_failure, log_failed_handshake};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use conclave_config::dial::Host;
-use conclave_crypto::framing::CloseCode;
+use conclave_crypto::PublicKey;
+use conclave_crypto::quic::framing::CloseCode;
+use conclave_crypto::quic::{TlsRefusal, tls};
 use conclave_crypto::versions::WireProtocol;
-use conclave_crypto::{PublicKey, TlsRefusal, tls};
 use quinn::{Connection, RecvStream, SendStream, VarInt};
 use rand::RngExt as _;
 use tokio::time::{sleep, timeout};
 
 use super::super::admission::HalfOpenSlot;
 use super::super::inbound::{End, read_hello, write_hello};
+use super::dialling::reach;
+use super::handshake_failures::{closed_because, describe_failure, log_failed_handshake};
 use super::{Class, Member, Mesh, Peer, connection, members_file};
 
 /// A connection that lasted this long was a good one: the next dial starts from the shortest pause.

@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
-use conclave_crypto::framing::CloseCode;
+use conclave_crypto::PublicKey;
+use conclave_crypto::quic::framing::CloseCode;
+use conclave_crypto::quic::tls;
 use conclave_crypto::versions::WireProtocol;
-use conclave_crypto::{PublicKey, tls};
 use conclave_protocol::in_flight::InFlight;
 use quinn::{Connection, ConnectionError, RecvStream, SendStream};
 use tokio::task::JoinSet;

@@ -4,21 +4,20 @@
 //! of the other, and one that is bound to loopback reaches no other machine: for those peers another socket is opened
 //! when it is first needed.
 
-use super::Mesh;
-use super::handshake_failures::describe_failure;
-use conclave_config::dial::{ATTEMPT_DELAY, Host, connect_first, in_turn};
-use conclave_crypto::quic::tls;
 use parking_lot::Mutex;
-use quinn::Connection;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
-use tokio::time::{sleep, timeout};
 
-use conclave_crypto::transport_limits::MTU_MAX;
-use quinn::{Endpoint, EndpointConfig};
+use conclave_config::dial::{ATTEMPT_DELAY, Host, connect_first, in_turn};
+use conclave_crypto::quic::tls;
+use conclave_crypto::quic::transport_limits::MTU_MAX;
+use quinn::{Connection, Endpoint, EndpointConfig};
+use tokio::time::{sleep, timeout};
 
 use super::super::Port;
 use super::super::thread::{EndpointSlot, ThreadCore};
+use super::Mesh;
+use super::handshake_failures::describe_failure;
 
 /// The sockets from which peers are dialled.
 pub(super) struct Dialling {

@@ -1,7 +1,7 @@
 //! Says why a connection to a peer was not made.
 
 use super::Mesh;
-use conclave_crypto::TlsRefusal;
+use conclave_crypto::quic::TlsRefusal;
 use quinn::{Connection, ConnectionError};
 use std::net::SocketAddr;
 

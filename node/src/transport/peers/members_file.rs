@@ -5,19 +5,20 @@
 //! with the byte [`TAG`]; the peer sends the file on a stream of its own and ends that. No hello is exchanged, and the
 //! connection never counts as the peer's.
 
-use super::dialling::reach;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use conclave_config::dial::Host;
 use conclave_consensus::host::Offence;
-use conclave_crypto::framing::CloseCode;
+use conclave_crypto::quic::framing::CloseCode;
+use conclave_crypto::quic::{TlsRefusal, tls};
 use conclave_crypto::versions::WireProtocol;
-use conclave_crypto::{PublicKey, SecretKey, TlsRefusal, tls};
+use conclave_crypto::{PublicKey, SecretKey};
 use quinn::Connection;
 use tokio::time::timeout;
 
+use super::dialling::reach;
 use super::{Mesh, PeerMeshHandle};
 
 /// The first byte of the stream that asks.

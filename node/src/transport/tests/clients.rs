@@ -1,7 +1,7 @@
 //! The endpoint for clients: replies, quotas, slow and silent clients.
 
-use conclave_crypto::framing::Role;
-use conclave_crypto::transport_limits::NARROW_WINDOW;
+use conclave_crypto::quic::framing::Role;
+use conclave_crypto::quic::transport_limits::NARROW_WINDOW;
 use conclave_crypto::versions::Capability;
 use conclave_protocol::types::ReplicaId;
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_config::dial::{Resolver, system_resolver};
-use conclave_crypto::framing::Role;
+use conclave_crypto::quic::framing::Role;
 use conclave_crypto::versions::Capability;
 use conclave_engines::engine::To;
 use conclave_protocol::in_flight::Payload;

@@ -2,7 +2,7 @@
 
 use conclave_client_lib::internal::ReplicaStatus;
 use conclave_config::date;
-use conclave_crypto::transport_limits::REPLICA_SOCKET_BUFFER;
+use conclave_crypto::quic::transport_limits::REPLICA_SOCKET_BUFFER;
 use conclave_protocol::types::Timestamp;
 
 use super::{Cluster, Finding, Severity, name, names};
