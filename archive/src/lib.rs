@@ -1,9 +1,11 @@
 //! The archive of a ledger: its blocks and some of its states, in a folder or a bucket that need not be trusted.
 //!
 //! A replica's [`Archiver`] writes it. An [`Archive`] reads it with the genesis alone, and returns only what that proves.
-//! `docs/internals/archive.md` has the rules, and `docs/reference/formats.md` the bytes.
+//! Both reach it through a [`Store`]. `docs/internals/archive.md` has the rules, and `docs/reference/formats.md` the bytes.
 //!
 //! Every function here blocks, so an asynchronous program has to call it on a thread of its own.
+//!
+//! This crate is internal to Conclave, and changes freely between releases.
 
 mod archiver;
 mod error;

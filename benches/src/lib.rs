@@ -1,9 +1,13 @@
 //! Code that the micro-benchmarks share: requests and batches of the sizes that the cluster benchmark sends.
 //!
+//! [`request`] makes a [`SignedRequest`], and [`batch`] a [`Batch`] of them.
+//!
 //! Run all with `make bench`, one with `make bench BENCH=engine`. They are built with the profile
 //! `production`, like all that is measured.
 //!
-//! [`compare`] measures whole clusters, for `make compare`.
+//! [`compare`] measures whole clusters, for `make compare`: its `Plan` lists the cases, and its `Figures` hold the results.
+//!
+//! This crate is internal to Conclave, and changes freely between releases.
 
 pub mod compare;
 

@@ -12,6 +12,8 @@
 //! | on so many connections that none is left      | `connections` closes the quietest, and `capped` keeps shares free |
 //!
 //! hyper has no deadline for bodies. tower's begins again with every byte of a request, and does not see a response that nobody reads.
+//!
+//! This crate is internal to Conclave, and changes freely between releases.
 
 #![warn(missing_docs)]
 

@@ -1,7 +1,11 @@
 //! The process that runs a replica, with its storage, journal and transport.
 //!
-//! [`server::run`] puts the parts together; [`runtime`] names the threads. A program with applications of its own
-//! passes them to [`main`].
+//! Start with [`server::run`], which puts three parts around an engine. The [`Journal`](journal::Journal) makes its records
+//! durable, a [`RocksStorage`](storage::RocksStorage) holds the ledger, and the [`TransportThread`](transport::TransportThread)
+//! talks to peers and clients. [`runtime`] names the threads. A program with applications of its own passes them to [`main`].
+//!
+//! Apart from [`main`], [`Allocator`] and the feature `jemalloc`, this crate is internal to Conclave, and changes freely between
+//! releases.
 
 pub mod commands;
 pub mod http;

@@ -1,6 +1,9 @@
 //! This crate hides the differences between Linux, macOS and Windows. The command line and the libraries reach the system through it and
 //! through the portable part of `std`. A replica also uses what Linux and macOS have in common.
 //!
+//! Most of it is plain functions. The two main types are [`Access`](private::Access), which says whether other users can reach
+//! a file, and [`DirectoryLock`](lock::DirectoryLock), which keeps a second command out of a directory.
+//!
 //! | module        | what it gives                                                         |
 //! |---------------|-----------------------------------------------------------------------|
 //! | [`clock`]     | a clock that counts sleep, and a thread's CPU time                    |
@@ -20,7 +23,7 @@
 //!
 //! A protection works on every system, or fails with [`std::io::ErrorKind::Unsupported`]. None is silently left out.
 //!
-//! This crate is a part of Conclave's programs and libraries, and promises nothing to others.
+//! This crate is internal to Conclave, and changes freely between releases.
 
 #![warn(missing_docs)]
 

@@ -13,6 +13,8 @@
 //! network.
 //!
 //! Reading order: [`cluster`], [`workload`], [`audit`], [`siege`]; the other modules are their tools.
+//!
+//! This crate is internal to Conclave, and changes freely between releases.
 
 pub mod audit;
 pub mod binaries;

@@ -1,7 +1,7 @@
 //! etcd's v3 API in front of a Conclave cluster: the server behind `conclave gateway`.
 //!
-//! The gateway stores nothing. It turns each request into a call on a [`Cluster`], which is a client that checks the
-//! replicas' replies, and turns the result into etcd's response.
+//! Start with two types. The [`Server`] listens, and stores nothing. It turns each request into a call on a [`Cluster`], which
+//! is a client that checks the replicas' replies, and turns the result into etcd's response.
 //!
 //! | file                                              | job                                              |
 //! |---------------------------------------------------|--------------------------------------------------|
@@ -17,6 +17,8 @@
 //! | `gateway`, `exchange`                             | shared state, and the state of one request       |
 //! | `status`                                          | etcd's codes and texts for errors                |
 //! | `cluster`, `own`                                  | the traits that `conclave gateway` implements    |
+//!
+//! This crate is internal to Conclave, and changes freely between releases.
 
 #![warn(missing_docs)]
 

@@ -1,8 +1,10 @@
 //! Reads the files of `conclave import`: CSV and JSON, in the encodings and dialects in which people save them. It also
 //! prepares values for spreadsheets and for PostgreSQL.
 //!
-//! This crate is apart from the command line so that the everyday build can optimize it alone. It is internal, so any release may
-//! change it. [`open`] reads a file by the user's [`Options`], and yields a [`ParsedRecord`] at a time.
+//! Start with [`open`]. It reads a file by the user's [`Options`], and its [`Records`] yield one [`ParsedRecord`] at a time.
+//!
+//! This crate is internal to Conclave, and changes freely between releases. It is apart from the command line so that the
+//! everyday build can optimize it alone.
 
 mod dialect;
 mod etcd;

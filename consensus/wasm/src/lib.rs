@@ -1,10 +1,14 @@
 //! Applications as WebAssembly modules.
 //!
+//! Start with two types. A [`Module`] is an application that is ready to run, and a [`BadModule`] says why bytes are not one.
+//!
 //! `check` validates a module against the [`limits`], `meter` inserts the fuel counter, and the interpreter wasmi translates
 //! the result. Each run then gets a fresh instance, whose `imports` lead to the same [`State`](conclave_application::State)
 //! that native code has. Whether a module is accepted, and how much fuel it uses, do not depend on the interpreter's release.
 //!
 //! `docs/internals/modules.md` has the interface, and the rules with their reasons.
+//!
+//! This crate is internal to Conclave, and changes freely between releases.
 
 mod check;
 mod imports;

@@ -1,5 +1,9 @@
 //! Verifies a receipt, a proof or a disclosure, and says what it proves. The command line, the gateway, the console and
 //! `verify.html` all use this crate, so that they cannot disagree. It does no IO.
+//!
+//! Start with two types. [`Verified`] is a file that has passed the checks, and its [`Verdict`] says what the file proves.
+//!
+//! This crate is internal to Conclave, and changes freely between releases.
 #![warn(missing_docs)]
 
 mod age;

@@ -1,7 +1,11 @@
-//! The WebAssembly module of `verify.html`. It decides and words everything, and the page's script only draws its `Report`.
+//! The WebAssembly module of `verify.html`. It decides and words everything, and the page's script only draws the result.
+//!
+//! Start with three types. A check takes the user's `Files` and the `Form` that they filled in, and returns a `Report`.
 //!
 //! For each check the script makes a new instance. It passes each file in parts, by [`buffer`] and [`append`], and then calls
 //! [`check`]. So a panic, which ends an instance, leaves nothing behind.
+//!
+//! This crate is internal to Conclave, and changes freely between releases.
 
 mod checking;
 mod document;
