@@ -80,7 +80,7 @@ impl Setup {
         Self { protocol: Protocol::Raft, replicas: 3, ..Self::default() }
     }
 
-    /// The fewest replicas with which this algorithm tolerates one fault.
+    /// The fewest replicas with which this protocol tolerates one fault.
     #[must_use]
     pub fn of(protocol: Protocol) -> Self {
         match protocol.engine() {

@@ -209,13 +209,13 @@ fn raft_draws_its_own_messages_and_proves_nothing() {
 
 #[test]
 fn the_relatives_of_raft_draw_their_own_leader_changes() {
-    for (algorithm, message) in [
+    for (protocol, message) in [
         (Protocol::Paxos, "promise"),
         (Protocol::Vsr, "do-view-change"),
         (Protocol::Zab, "ack-epoch"),
     ] {
         let Some(browser) = Browser::start(1280, 720) else { return };
-        let mut cluster = Cluster::start_with(&Setup::of(algorithm));
+        let mut cluster = Cluster::start_with(&Setup::of(protocol));
         cluster.wait_ready();
         let page = open(&cluster);
         browser.prefer(&[STILL]);
@@ -228,7 +228,7 @@ fn the_relatives_of_raft_draw_their_own_leader_changes() {
         browser.click(".switch button:last-child");
         browser.until_text(".side", "That elects the");
         browser.until_text("main", message);
-        browser.inspect(algorithm.name());
+        browser.inspect(protocol.name());
     }
 }
 

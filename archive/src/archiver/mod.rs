@@ -74,7 +74,7 @@ struct Replica<S> {
     genesis: Arc<Genesis>,
     ledger: LedgerHandle<S>,
     schedule: Schedule,
-    clearance: Arc<PruneGate>,
+    prune_gate: Arc<PruneGate>,
     status: SharedStatus,
     flushing: Arc<Flushing>,
 }
@@ -110,12 +110,12 @@ impl<S: Storage> Archiver<S> {
         genesis: Arc<Genesis>,
         ledger: LedgerHandle<S>,
         schedule: Schedule,
-        (clearance, status): (Arc<PruneGate>, SharedStatus),
+        (prune_gate, status): (Arc<PruneGate>, SharedStatus),
     ) -> Self {
         status.lock().interval_ms =
             u64::try_from(schedule.interval.as_millis()).unwrap_or(u64::MAX);
         let replica =
-            Replica { genesis, ledger, schedule, clearance, status, flushing: Arc::default() };
+            Replica { genesis, ledger, schedule, prune_gate, status, flushing: Arc::default() };
         Self { location, access, replica, writer: None, has_failed: false }
     }
 
@@ -200,12 +200,12 @@ impl<S: Storage> Archiver<S> {
 
 impl<S> Clone for Replica<S> {
     fn clone(&self) -> Self {
-        let Self { genesis, ledger, schedule, clearance, status, flushing } = self;
+        let Self { genesis, ledger, schedule, prune_gate, status, flushing } = self;
         Self {
             genesis: genesis.clone(),
             ledger: ledger.clone(),
             schedule: *schedule,
-            clearance: clearance.clone(),
+            prune_gate: prune_gate.clone(),
             status: status.clone(),
             flushing: flushing.clone(),
         }

@@ -49,7 +49,7 @@ impl<S: Storage> Writer<S> {
     /// If the replica wants to prune, reads back the segments below that floor and clears them. Only whole segments are cleared, so the
     /// replica can write any later one again.
     pub(super) fn clear_for_pruning(&mut self) -> Result<(), ArchiveError> {
-        let Some(wanted) = self.replica.clearance.wanted() else { return Ok(()) };
+        let Some(wanted) = self.replica.prune_gate.wanted() else { return Ok(()) };
         let (ledger, first_block) = (&self.replica.ledger, self.archive.first_block());
         let whole = ledger.missing()?.map_or(ledger.floor(), |it| Ok(it.next()))?;
         if whole < first_block {
@@ -77,7 +77,7 @@ impl<S: Storage> Writer<S> {
             self.read_ends_back()?;
             self.list_snapshots()?;
             if self.gives_state() {
-                self.replica.clearance.grant(cleared);
+                self.replica.prune_gate.grant(cleared);
             }
         }
         Ok(())

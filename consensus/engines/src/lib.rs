@@ -1,17 +1,17 @@
 //! The agreement protocols: how replicas decide which batch comes next.
 //!
 //! Start with two types. The trait [`Engine`](engine::Engine) is the interface between a protocol and everything else: inputs go
-//! in, and effects come out. A [`Replica`](replica::Replica) runs an engine, and holds back each effect until the records that it
-//! depends on are durable. Then read one engine: [`pbft`] or [`tendermint`], which share [`byzantine`], or [`raft`].
+//! in, and effects come out. The [`DurabilityGate`](durability_gate::DurabilityGate) holds back each effect until the records
+//! that it depends on are durable. Then read one engine: [`pbft`] or [`tendermint`], which share [`byzantine`], or [`raft`].
 //!
 //! | all engines share | for |
 //! |---|---|
 //! | [`requests`] | the queues of clients' requests |
-//! | [`verifier`](self::request_verifier) | the signatures of clients |
+//! | [`request_verifier`] | the signatures of clients |
 //! | [`links`], `downlink` | their connections, and telling a slow transfer from silence |
 //! | `successors` | when a leader yields, and to whom |
-//! | `checkpoint_lag`, `marks` | slowing down when checkpoints fall behind, and when to ask for one |
-//! | [`installation`](self::state_transfer_policy) | when an engine that is far behind asks for a state |
+//! | `checkpoint_lag`, `early_checkpoints` | slowing down when checkpoints fall behind, and when to ask for one |
+//! | [`state_transfer_policy`] | when an engine that is far behind asks for a state |
 //! | [`journaled`] | what the journals of stopped replicas hold beyond a ledger |
 //! | [`lost_journals`] | the order to continue after too many journals were lost |
 //!

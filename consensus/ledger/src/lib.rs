@@ -9,7 +9,7 @@
 //! | storing | the [`ledger`] of blocks, a block's [`overlay`], [`storage`], [`memory_storage`]; the [`state_trie`] is the digest that replicas compare |
 //! | earlier changes | the [`changelog`] by revision, the [`history`] of a key, the [`past`] of a range |
 //! | catching up | [`state_sync`] fetches a certified state from peers, and [`staging`] installs it |
-//! | snapshots | [`snapshot_file`]; a ledger that prunes keeps its [`own_snapshot`], and waits for an archive's [`clearance`](self::prune_gate) |
+//! | snapshots | [`snapshot_file`]; a ledger that prunes keeps its [`own_snapshot`], and waits for an archive at the [`prune_gate`] |
 //!
 //! This crate is internal to Conclave, and changes freely between releases. Programs use `conclave-client-lib`.
 

@@ -10,12 +10,12 @@ use std::ops::RangeInclusive;
 /// Raft.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Protocol {
-    /// [`EngineKind::Pbft`].
+    /// PBFT, which [`EngineKind::Pbft`] runs.
     #[default]
     Pbft,
-    /// [`EngineKind::Tendermint`].
+    /// Tendermint, which [`EngineKind::Tendermint`] runs.
     Tendermint,
-    /// [`EngineKind::Raft`].
+    /// Raft, which [`EngineKind::Raft`] runs.
     Raft,
     /// Paxos (Lamport, 1998), for prefixes of a log.
     Paxos,
@@ -30,7 +30,7 @@ impl Protocol {
     pub const ALL: &[Self] =
         &[Self::Pbft, Self::Tendermint, Self::Raft, Self::Paxos, Self::Vsr, Self::Zab];
 
-    /// The algorithm of a genesis. One that was read from a file names a known one; any other counts as the default.
+    /// The protocol of a genesis. One that was read from a file names a known one; any other counts as the default.
     #[must_use]
     pub fn of(genesis: &Genesis) -> Self {
         Self::named(&genesis.protocol).unwrap_or_default()
@@ -42,7 +42,7 @@ impl Protocol {
         Self::ALL.iter().copied().find(|it| it.name() == name)
     }
 
-    /// The protocol whose engine it runs, and whose journal and proofs it has.
+    /// The engine that runs it, and whose journal and proofs it has.
     #[must_use]
     pub const fn engine(self) -> EngineKind {
         match self {
@@ -99,7 +99,7 @@ impl fmt::Display for Protocol {
     }
 }
 
-/// The protocol whose journal and proofs a cluster has. [`Protocol`] also tells Raft's relatives apart.
+/// The engine that runs a [`Protocol`]. It fixes a cluster's journal and proofs, which Raft's relatives share with Raft.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum EngineKind {
     /// Practical Byzantine Fault Tolerance (OSDI'99): 3f+1 replicas, f of which may lie.
@@ -115,13 +115,13 @@ impl EngineKind {
     /// All of them.
     pub const ALL: [Self; 3] = [Self::Pbft, Self::Tendermint, Self::Raft];
 
-    /// The protocol of a genesis. One that was read from a file names a known protocol; any other counts as the default.
+    /// The engine that runs the protocol of a genesis; see [`Protocol::of`].
     #[must_use]
     pub fn of(genesis: &Genesis) -> Self {
         Protocol::of(genesis).engine()
     }
 
-    /// Its name in files and on command lines.
+    /// The name of the protocol after which it is named, in files and on command lines.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -141,7 +141,7 @@ impl EngineKind {
         }
     }
 
-    /// How many replicas a cluster with this protocol may have.
+    /// How many replicas a cluster with this engine may have.
     #[must_use]
     pub const fn replicas(self) -> RangeInclusive<usize> {
         match self {

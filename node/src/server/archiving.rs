@@ -15,14 +15,14 @@ use std::sync::Arc;
 pub(super) struct Archiving {
     location: Location,
     schedule: Schedule,
-    pub(super) clearance: Arc<PruneGate>,
+    pub(super) prune_gate: Arc<PruneGate>,
 }
 
 impl Archiving {
     pub(super) fn of(config: &NodeConfig) -> Option<Self> {
         let snapshot_after_bytes = config.snapshot_after_mb << 20;
         let schedule = Schedule { interval: config.archive_interval, snapshot_after_bytes };
-        Some(Self { location: config.archive.clone()?, schedule, clearance: Arc::default() })
+        Some(Self { location: config.archive.clone()?, schedule, prune_gate: Arc::default() })
     }
 }
 
@@ -32,12 +32,12 @@ pub(super) fn start(
     ledger: LedgerHandle<RocksStorage>,
     failure: &Arc<Failure>,
 ) -> std::io::Result<Option<(Thread<()>, Flush<RocksStorage>)>> {
-    let Some(Archiving { location, schedule, clearance }) = &node.archive else { return Ok(None) };
+    let Some(Archiving { location, schedule, prune_gate }) = &node.archive else { return Ok(None) };
     let mut access = Access::default();
     access.credentials = Some(node.home.join(CREDENTIALS_FILE_NAME));
     access.spared = Vec::from([Kind::Ledger, Kind::Journal].map(|it| it.directory(&node.data)));
     let (stop, shared) =
-        (access.stop.clone(), (clearance.clone(), node.metrics.archive.watch(location)));
+        (access.stop.clone(), (prune_gate.clone(), node.metrics.archive.watch(location)));
     let archiver =
         Archiver::new((location.clone(), access), node.genesis.clone(), ledger, *schedule, shared);
     let flush = archiver.flush();

@@ -220,12 +220,13 @@ impl Replica {
 
     /// Prunes as far towards this floor as the archiver allows.
     pub(super) fn prune_below(&mut self, floor: u64) -> Result<(), ArchiveError> {
-        let (clearance, wanted) = (self.archiver.replica.clearance.clone(), Some(Sequence(floor)));
+        let (prune_gate, wanted) =
+            (self.archiver.replica.prune_gate.clone(), Some(Sequence(floor)));
         let mut done = self.archive();
-        assert_eq!(clearance.allow(wanted), None);
+        assert_eq!(prune_gate.allow(wanted), None);
         done = self.archive().and(done);
-        clearance.allow(wanted).into_iter().for_each(|it| self.prune_without_asking(it.0));
-        assert_eq!(clearance.allow(None), None);
+        prune_gate.allow(wanted).into_iter().for_each(|it| self.prune_without_asking(it.0));
+        assert_eq!(prune_gate.allow(None), None);
         done
     }
 

@@ -19,7 +19,7 @@
 //! | `echo`                    | voting without a journal, after too many were lost                        |
 //! | `switch`                  | consents, and the switch to a higher cluster version                      |
 //! | `reconfiguration`         | pending changes of voters and limits; the configuration of an epoch       |
-//! | `seats`                   | learners, observers and leavers, which follow without a vote              |
+//! | `non_voters`              | learners, observers and leavers, which follow without a vote              |
 //! | `probe`                   | after a start: asking peers for this replica's earlier votes              |
 //! | `recovery`, `record`      | restoring the core from journal and ledger; its records                   |
 //! | [`message`], `decode`     | the shared messages, and the checks of all messages' common parts         |

@@ -5,7 +5,7 @@
 //! replies of a quorum show a state that includes every block decided before the read began.
 //!
 //! The paper's read-only requests (OSDI'99 §5.1) rest on tentative execution instead. The client's part is in
-//! `clients::quorum_reader`.
+//! `consensus/client/src/quorum_reader`.
 
 use super::Pbft;
 use crate::engine::Effect;

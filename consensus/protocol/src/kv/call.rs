@@ -13,7 +13,7 @@
 //! Types that nest do not implement `Deserialize`, because their depth needs a bound: use [`Call::decode`] and
 //! [`Reply::decode`].
 //!
-//! [`CALL`]: crate::common::tagged::CALL
+//! [`CALL`]: crate::tagged::CALL
 
 mod check;
 mod compare;
