@@ -1,9 +1,9 @@
 //! One seed from beginning to end.
 
 use super::check::Violation;
-use super::engine::Simulated;
 use super::plan::{Options, Plan, RunKind};
 use super::requests;
+use super::story::HasStories;
 use super::world::{Outcome, World, collusion};
 use conclave_crypto::simulation;
 use conclave_engines::pbft::Pbft;
@@ -99,7 +99,7 @@ fn simulated(keyed: bool, mistake: Option<&'static str>, run: impl FnOnce() -> O
     })
 }
 
-fn play<E: Simulated>(plan: Plan, trace: Option<Box<dyn Write>>) -> Outcome {
+fn play<E: HasStories>(plan: Plan, trace: Option<Box<dyn Write>>) -> Outcome {
     let mut world = World::<E>::new(plan);
     if let Some(trace) = trace {
         world.fabric.trace.write_to(trace);

@@ -2,8 +2,8 @@
 
 use clap::ValueEnum;
 use conclave_protocol::protocols::EngineKind;
-use conclave_sim::plan::short::Length;
-use conclave_sim::plan::{Fault, Feature, Options, Plan, RunKind};
+use conclave_sim::fault::Fault;
+use conclave_sim::plan::{Feature, Length, Options, Plan, RunKind};
 use std::collections::BTreeSet;
 
 const SEEDS: u64 = 1_000;

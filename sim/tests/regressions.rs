@@ -3,8 +3,7 @@
 //! A bug that a short search finds again is a planted mistake instead, in `sim/src/mistakes/regressions.rs`.
 
 use conclave_protocol::protocols::{EngineKind, Relative};
-use conclave_sim::plan::short::Length;
-use conclave_sim::plan::{Attackers, Options, StoryChoice, Switch};
+use conclave_sim::plan::{Attackers, Length, Options, StoryChoice, Switch};
 use conclave_sim::run;
 use conclave_sim::world::Outcome;
 

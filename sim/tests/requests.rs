@@ -2,6 +2,7 @@
 
 use conclave_protocol::protocols::EngineKind;
 use conclave_sim::coverage::kinds;
+use conclave_sim::coverage::variants::Kind;
 use conclave_sim::plan::Options;
 use conclave_sim::run;
 use std::collections::BTreeSet;
@@ -26,7 +27,7 @@ const BEYOND_A_RUN: &[&str] = &[
 
 #[test]
 fn drawn_requests_have_the_results_of_the_models_and_reach_every_refusal() {
-    let name = |(path, variant): kinds::Kind| {
+    let name = |(path, variant): Kind| {
         format!("{}::{variant}", path.trim_start_matches("conclave_protocol::"))
     };
     let all = [kinds::requests(), kinds::inquiries(), kinds::refusals()].into_iter().flatten();

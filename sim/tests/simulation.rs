@@ -4,12 +4,14 @@
 use conclave_protocol::membership::Limits;
 use conclave_protocol::protocols::{EngineKind, Protocol};
 use conclave_sim::client::Habit;
+use conclave_sim::coverage::variants::Kind;
 use conclave_sim::coverage::{Coverage, kinds};
+use conclave_sim::fault::Fault;
 use conclave_sim::hunt::{Hunt, Until, hunt};
-use conclave_sim::operators::Wish;
-use conclave_sim::plan::short::Length;
-use conclave_sim::plan::unequal::Unequal;
-use conclave_sim::plan::{Attackers, Fault, Options, Plan, RunKind, StoryChoice, Switch, long};
+use conclave_sim::plan::{
+    Attackers, Length, Options, Plan, RunKind, StoryChoice, Switch, Unequal, long,
+};
+use conclave_sim::wish::Wish;
 use conclave_sim::{run, story};
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -325,8 +327,7 @@ fn a_default_hunt_keeps_every_property_and_has_every_kind_of_frame_and_request()
     let threads =
         Vec::from_iter(Protocol::ALL.iter().map(|it| std::thread::spawn(move || kinds_of(*it))));
     let seen = threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect();
-    let name =
-        |(path, variant): &kinds::Kind| format!("{}::{variant}", path.rsplit("::").next().unwrap());
+    let name = |(path, variant): &Kind| format!("{}::{variant}", path.rsplit("::").next().unwrap());
     let missing = BTreeSet::from_iter(kinds::all().difference(&seen).map(name));
     assert_eq!(missing, BEYOND_A_RUN.map(str::to_owned).into());
 }

@@ -4,7 +4,7 @@
 //! take it for alive although it does not hear them, and it acts on messages of some that do not hear it.
 //! Stopped by: no rule depends on whether one replica is heard. A request timer runs at every backup, any replica
 //! supplies one that is behind, and a quorum decides without it. Links of correct replicas fail in one direction, too:
-//! that is a fault of the plan, [`crate::plan::Fault::Partition`].
+//! that is a fault of the plan, [`crate::fault::Fault::Partition`].
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
 use conclave_engines::pbft::message::Message;

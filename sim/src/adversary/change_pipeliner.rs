@@ -8,7 +8,6 @@
 //! Stopped by: the clock of request timers runs while a replica waits for a change to be executed.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use crate::node::ExecutionCost;
 use conclave_crypto::digest::{Digest, digest};
 use conclave_crypto::signature::Signed;
 use conclave_engines::pbft::message::{Message, PrePrepare};
@@ -20,10 +19,6 @@ use std::sync::Arc;
 
 /// Its name: a plan leaves a long interval between the Rejoins of one replica where it takes part.
 pub(crate) const NAME: &str = "change-pipeliner";
-
-/// The ledgers where it gets to lead. Quicker ones would run out of decided batches now and then.
-pub(crate) const SLOW_LEDGER: ExecutionCost =
-    ExecutionCost { request: 0, block: 10_000, until: u64::MAX };
 
 pub(super) fn attack() -> Attack {
     Attack {

@@ -1,6 +1,6 @@
 //! Messages as a traitor can sign them: with any content, but with its own key only.
 
-use super::TraitorContext;
+use super::{TraitorContext, forge};
 use crate::random::Random;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
@@ -112,4 +112,19 @@ pub fn beside(random: &mut Random, statement: Statement) -> Statement {
         _ => close.digest = Digest::from_bytes(random.bytes()),
     }
     close
+}
+
+impl TraitorContext<'_> {
+    /// Signs a PRE-PREPARE, PREPARE or COMMIT as itself.
+    #[must_use]
+    pub fn vote(
+        &self,
+        kind: u8,
+        epoch: Epoch,
+        view: View,
+        sequence: Sequence,
+        digest: Digest,
+    ) -> Vote {
+        forge::vote(&self.key, &self.cluster, kind, epoch, view, sequence, digest)
+    }
 }

@@ -5,7 +5,7 @@
 //! Stopped by: once a peer has suspected the primary, a backup waits for bytes only briefly.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use crate::fabric::ToClient;
+use crate::to_client::ToClient;
 use conclave_engines::pbft::message::Message;
 use conclave_protocol::types::ReplicaId;
 

@@ -5,7 +5,7 @@
 //! Stopped by: every tally has one place for each voter, and forgets the words of former members.
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use crate::fabric::ToClient;
+use crate::to_client::ToClient;
 use conclave_engines::pbft::message::Message;
 use conclave_ledger::executor::Executed;
 use conclave_protocol::types::ReplicaId;

@@ -35,7 +35,7 @@ pub(crate) enum Proposal {
 
 /// How the owners propose a later version.
 #[derive(Clone, Copy)]
-pub(super) enum Upgrade {
+pub(crate) enum Upgrade {
     Plain,
     /// The proposal names the digest of the source.
     WithDigest,
@@ -50,7 +50,7 @@ impl From<Motion> for Proposal {
 }
 
 impl Agenda {
-    pub(super) fn of(
+    pub(crate) fn of(
         workload: &Workload,
         organizations: &[String],
         upgrade: Upgrade,

@@ -4,30 +4,24 @@
 //! and `agenda` has the owners' proposals. The [`Model`] executes every block once more, compares the results, and checks
 //! the application's invariant after each change. `events` has the consumers of a module's events. `probe` is an application that tries every rule of execution.
 
-mod agenda;
+pub(crate) mod agenda;
 mod bank;
 mod calls;
 mod events;
-mod model;
+pub(crate) mod model;
 mod module;
 mod probe;
-mod replicas;
 
 pub use agenda::Agenda;
 pub(crate) use agenda::{Item, Proposal};
 pub use events::STREAMS;
 pub use model::{INVARIANT, Model, RESULTS, ROWS};
 
-use self::agenda::Upgrade;
 use crate::check::Violation;
-use crate::operators::Wish;
-use crate::plan::short::Length;
-use crate::plan::{Options, Plan};
 use crate::random::Random;
 use conclave_application::host::Code;
 use conclave_application::{Application, Applications, Json, applications};
 pub use conclave_protocol::protocols::EngineKind;
-use conclave_protocol::version::ClusterVersion;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
@@ -38,9 +32,6 @@ pub(crate) const PREFIX: &str = "app/";
 /// The prefix of its events.
 pub(crate) const EVENTS: &str = "app.events/";
 
-/// Seeds of a thousand in which a client sends its calls all at once.
-const CROWDED_BLOCKS_PERMILLE: u64 = 300;
-
 type MakeSetup = dyn Fn(&[String]) -> String + Send + Sync;
 type MakeCall = dyn Fn(&mut Random, &str, &[String]) -> String + Send + Sync;
 
@@ -50,7 +41,7 @@ pub struct Workload {
     /// Its versions, the oldest first.
     pub(crate) versions: Applications,
     /// Its newest version from another source.
-    other_build: Option<Code>,
+    pub(crate) other_build: Option<Code>,
     /// The modules of its first version, if that is not native.
     pub(crate) modules: Option<module::Modules>,
     pub(crate) setup: Arc<MakeSetup>,
@@ -77,18 +68,18 @@ pub struct ApplicationRun {
     pub(crate) workload: Workload,
     /// The further requests of each client, at the start and after each decision about the application.
     pub(crate) requests: u64,
-    organizations: Vec<String>,
+    pub(crate) organizations: Vec<String>,
     /// A replica whose operator installs the newest version only when the replica has stopped without it.
-    outdated: Option<u16>,
+    pub(crate) outdated: Option<u16>,
     /// The build that this replica has until then in place of the newest version.
-    other_build: Option<Code>,
+    pub(crate) other_build: Option<Code>,
     /// Whether disks fail while the application reads.
-    has_faults: bool,
+    pub(crate) has_faults: bool,
     /// Whether clients write under the prefix of the events before that is closed.
-    plants_events: bool,
+    pub(crate) plants_events: bool,
     /// The first input of each idempotency key.
-    keyed_inputs: BTreeMap<u64, String>,
-    random: Random,
+    pub(crate) keyed_inputs: BTreeMap<u64, String>,
+    pub(crate) random: Random,
 }
 
 impl Workload {
@@ -129,18 +120,12 @@ impl Workload {
         self.codes()[0].name
     }
 
-    /// The options of runs with this workload, in which the seed decides everything else.
-    #[must_use]
-    pub fn options(&self, protocol: EngineKind) -> Options {
-        Options { protocol, application: Some(self.clone()), ..Options::default() }
-    }
-
     /// Whether its first version is a module.
     pub(crate) fn is_module(&self) -> bool {
         self.modules.is_some()
     }
 
-    fn codes(&self) -> &[Code] {
+    pub(crate) fn codes(&self) -> &[Code] {
         self.versions.codes()
     }
 }
@@ -149,51 +134,6 @@ impl fmt::Debug for Workload {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.write_str(self.name())
     }
-}
-
-/// Gives a plan the application of the options, if they have one.
-pub(crate) fn add(plan: &mut Plan, options: &Options) {
-    let (Some(workload), Some(members)) = (&options.application, &mut plan.members) else { return };
-    // No replica would accept a call above a lowered limit.
-    members.wishes.retain(|(_, wish)| *wish != Wish::SmallRequests);
-    let requests = if options.length == Length::Short { 9 / plan.clients.len() as u64 } else { 10 };
-    for habit in &mut plan.clients {
-        habit.requests += requests;
-        habit.pause.1 = habit.pause.1.min(60_000);
-    }
-    let mut random = Random::new(plan.seed ^ u64::from_le_bytes(*b"applied."));
-    if random.chance(CROWDED_BLOCKS_PERMILLE) {
-        // One organization has many calls in a block.
-        (plan.limits.batch_requests_max, plan.limits.in_flight_max) = (64, 1);
-        (plan.clients[0].outstanding, plan.clients[0].pause) = (12, (100, 300));
-    }
-    let organizations: Vec<String> = (0..plan.n).map(crate::keys::organization).collect();
-    let has_faults = !plan.faults.is_empty();
-    let is_late = has_faults && workload.codes().len() > 1 && random.chance(500);
-    let other_build = workload.other_build.filter(|_| random.chance(500));
-    let upgrade = match other_build {
-        None if workload.is_module() && random.chance(500) => Upgrade::WithDigest,
-        None => Upgrade::Plain,
-        Some(_) if is_late => Upgrade::WithDigest,
-        Some(_) => Upgrade::AfterFailure,
-    };
-    members.agenda = Agenda::of(workload, &organizations, upgrade, &mut random);
-    let has_modules = workload.is_module();
-    if has_modules && random.chance(700) {
-        members.version_before_newest = ClusterVersion::THIRD;
-    }
-    plan.application = Some(ApplicationRun {
-        model: Model::new(workload, &organizations, plan.seed),
-        plants_events: has_modules && random.chance(200),
-        workload: workload.clone(),
-        requests,
-        organizations,
-        outdated: is_late.then(|| random.below(plan.n.into()) as u16),
-        other_build,
-        has_faults,
-        keyed_inputs: BTreeMap::new(),
-        random,
-    });
 }
 
 fn json(value: &impl Json) -> String {

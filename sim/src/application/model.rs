@@ -107,7 +107,7 @@ impl Model {
         }
     }
 
-    pub(super) fn height(&self) -> Sequence {
+    pub(crate) fn height(&self) -> Sequence {
         self.height
     }
 
@@ -119,7 +119,7 @@ impl Model {
         self.has_events
     }
 
-    pub(super) fn rows(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
+    pub(crate) fn rows(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
         self.rows.iter().map(|(key, value)| (key.as_slice(), value.as_slice()))
     }
 

@@ -26,7 +26,7 @@ pub(crate) struct Modules {
     /// It sets the global that will be the fuel counter.
     pub(crate) bad: Vec<u8>,
     /// Other native code of the same version, which the replicas have and must not run.
-    pub(super) decoy: Code,
+    pub(crate) decoy: Code,
 }
 
 /// Its call 4 writes `MARK`.

@@ -2,8 +2,8 @@
 //! numbers a client sends it. A call that is said to have failed is never executed, and a result is that of the caller's own operations.
 
 use super::{Check, Fact, Roles};
-use crate::fabric::trace::Trace;
 use crate::structure::decode;
+use crate::trace::Trace;
 use conclave_protocol::message::SignedRequest;
 use conclave_protocol::outcome::Outcome;
 use conclave_protocol::types::Sequence;

@@ -30,7 +30,6 @@ mod leaving;
 pub mod liveness;
 mod monotonic;
 pub(crate) mod proofs;
-pub(crate) mod pruning;
 mod quorum_reads;
 pub(super) mod raft;
 mod receipts;
@@ -59,9 +58,9 @@ pub use unchecked_blocks::UncheckedBlocks;
 
 use super::engine::AnyMessage;
 use super::keys;
+use crate::disk::JournalDisk;
 use crate::engine::signatures::SignedSlot;
 use crate::history::Found;
-use crate::node::disk::JournalDisk;
 use conclave_client_core::client_session::{Completion, Misbehaviour};
 use conclave_consensus::host::{NewFault, Offence};
 use conclave_crypto::PublicKey;

@@ -2,8 +2,8 @@
 //! changed receipt does not verify.
 
 use super::{Check, Fact, Roles};
-use crate::adversary::former_members;
-use crate::adversary::receipt_tamperer::tampered;
+use crate::forgery::former_members;
+use crate::forgery::receipt_tamperer::tampered;
 use conclave_protocol::receipt::Receipt;
 use conclave_protocol::types::Epoch;
 use std::collections::BTreeMap;

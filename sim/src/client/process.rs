@@ -1,11 +1,11 @@
 //! The processes of a client, and their connections.
 
-use super::coordination::HEARTBEAT_MS;
 use super::{Client, Core, Load};
 use crate::check::Fact;
 use crate::fabric::{Event, Fabric};
 use crate::history::History;
 use crate::keys;
+use crate::node::feeds::HEARTBEAT_MS;
 use crate::random::Random;
 use conclave_client_core::client_core::CoreConfig;
 use conclave_client_core::client_session::{ClientConfig, ClientSession, Handover};

@@ -5,7 +5,8 @@
 
 use super::witnesses::Witnesses;
 use crate::check::{Fact, Roles};
-use crate::fabric::{Fabric, Frame, ToClient};
+use crate::fabric::{Fabric, Frame};
+use crate::to_client::ToClient;
 use conclave_client_core::client_core::Outgoing;
 use conclave_client_core::{direct_reader, page_reader};
 use conclave_crypto::digest::Digest;

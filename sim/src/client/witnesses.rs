@@ -4,8 +4,9 @@
 //! counts who has really sent each result, and notices the missing reply even if nobody lies.
 
 use crate::check::Roles;
-use crate::fabric::{Fabric, ToClient};
+use crate::fabric::Fabric;
 use crate::structure::decode;
+use crate::to_client::ToClient;
 use conclave_client_core::{direct_reader, page_reader, quorum_reader};
 use conclave_crypto::{Digest, PublicKey};
 use conclave_protocol::epoch_chain::MemberKeys;

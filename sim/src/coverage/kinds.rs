@@ -3,11 +3,11 @@
 //! A kind is a variant of an enum on the wire. The variants come from each enum's `Deserialize`, so a new one is missed at once.
 //! In requests, every enum at any depth counts.
 
-use super::variants::{of, within};
+use super::variants::{Kind, of, within};
 use crate::check::Fact;
 use crate::engine::AnyMessage;
-use crate::fabric::ToClient;
 use crate::structure::{Structure, decode, type_of};
+use crate::to_client::ToClient;
 use conclave_engines::raft::family::message::Succession;
 use conclave_engines::{byzantine, pbft, raft, tendermint};
 use conclave_ledger::state_sync::TransferMessage;
@@ -23,9 +23,6 @@ use conclave_protocol::{applications, tagged};
 use serde::Serialize;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
-
-/// The path of an enum, and the name of a variant.
-pub type Kind = (&'static str, &'static str);
 
 thread_local! {
     static SEEN: RefCell<Option<BTreeSet<Kind>>> = const { RefCell::new(None) };

@@ -3,7 +3,7 @@
 
 pub mod kinds;
 pub(crate) mod observed;
-mod variants;
+pub mod variants;
 
 use conclave_protocol::protocols::EngineKind;
 use std::collections::BTreeMap;

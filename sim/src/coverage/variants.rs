@@ -1,12 +1,14 @@
 //! Finds the enums in a type, and their variants, by letting its `Deserialize` make values from random choices.
 
-use super::kinds::Kind;
 use crate::random::Random;
 use crate::structure::type_of;
 use serde::de::value::{Error, U32Deserializer};
 use serde::de::{self, Deserialize, DeserializeSeed, Deserializer, Visitor};
 use serde::forward_to_deserialize_any;
 use std::collections::BTreeSet;
+
+/// The path of an enum, and the name of a variant.
+pub type Kind = (&'static str, &'static str);
 
 /// So many values reach an enum that lies behind two choices among thirty, many times over.
 const VALUES: usize = 20_000;

@@ -3,9 +3,6 @@
 pub mod signatures;
 pub(crate) mod translation;
 
-use super::adversary::Knowledge;
-use super::random::Random;
-use super::story::{Story, Tell};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
 use conclave_engines::byzantine::{EngineConfig, RecoverError};
@@ -15,11 +12,11 @@ use conclave_engines::raft::family::Family;
 use conclave_engines::raft::family::message::{Message as FamilyMessage, Succession};
 use conclave_engines::raft::{self, RaftConfig};
 use conclave_engines::tendermint::{self, Tendermint, proposer};
-use conclave_protocol::membership::Genesis;
+use conclave_protocol::membership::{Genesis, Membership};
 use conclave_protocol::message::LedgerTip;
 use conclave_protocol::protocols::EngineKind;
 use conclave_protocol::statements::prepared::primary;
-use conclave_protocol::types::{ReplicaId, Sequence, Timestamp};
+use conclave_protocol::types::{Epoch, ReplicaId, Sequence, Timestamp, View};
 use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
@@ -84,6 +81,25 @@ impl<'a> AnyMessage<'a> {
     }
 }
 
+/// The present knowledge of the honest half; while it is down, that of the genesis.
+#[derive(Clone, Debug)]
+pub struct Knowledge {
+    /// The epoch's members.
+    pub membership: Arc<Membership>,
+    /// The epoch in force.
+    pub epoch: Epoch,
+    /// The view, or the round of the current height.
+    pub view: View,
+    /// Its primary or proposer.
+    pub primary: ReplicaId,
+    /// The low water mark, h.
+    pub low: Sequence,
+    /// The high water mark, h + L.
+    pub high: Sequence,
+    /// The sequence up to which everything is decided.
+    pub decided: Sequence,
+}
+
 /// An engine that the simulator can run.
 pub trait Simulated: Engine<Message: fmt::Display> + Sized + 'static {
     /// The protocol that the engine implements.
@@ -105,9 +121,6 @@ pub trait Simulated: Engine<Message: fmt::Display> + Sized + 'static {
     fn knowledge(_: &DecodeContext<Self::Progress>, _decided: Sequence) -> Option<Knowledge> {
         None
     }
-
-    /// Makes the story, if it is about this protocol.
-    fn told(tell: Tell, random: Random) -> Option<Box<dyn Story<Self>>>;
 }
 
 impl Simulated for Pbft {
@@ -131,13 +144,6 @@ impl Simulated for Pbft {
         let membership = Arc::clone(&context.membership);
         let primary = primary(&membership, view);
         Some(Knowledge { membership, epoch, view, primary, low, high, decided })
-    }
-
-    fn told(tell: Tell, random: Random) -> Option<Box<dyn Story>> {
-        match tell {
-            Tell::Pbft(tell) | Tell::Byzantine(tell, _) => Some(tell(random)),
-            Tell::Tendermint(_) | Tell::Raft(_) => None,
-        }
     }
 }
 
@@ -164,13 +170,6 @@ impl Simulated for Tendermint {
         let primary = proposer(&membership, *height, view);
         Some(Knowledge { membership, epoch, view, primary, low, high, decided })
     }
-
-    fn told(tell: Tell, random: Random) -> Option<Box<dyn Story<Self>>> {
-        match tell {
-            Tell::Tendermint(tell) | Tell::Byzantine(_, tell) => Some(tell(random)),
-            Tell::Pbft(_) | Tell::Raft(_) => None,
-        }
-    }
 }
 
 impl Simulated for Family {
@@ -193,13 +192,6 @@ impl Simulated for Family {
         match message {
             FamilyMessage::Raft(message) => AnyMessage::Raft(message),
             FamilyMessage::Succession(message) => AnyMessage::Succession(message),
-        }
-    }
-
-    fn told(tell: Tell, random: Random) -> Option<Box<dyn Story<Self>>> {
-        match tell {
-            Tell::Pbft(_) | Tell::Tendermint(_) | Tell::Byzantine(..) => None,
-            Tell::Raft(tell) => Some(tell(random)),
         }
     }
 }

@@ -1,27 +1,26 @@
 //! The surroundings of the simulated processes: virtual time, the queue of events, the links, and the observers.
 
+pub(crate) mod backups;
 pub mod chronicle;
+pub(crate) mod claim_call;
 pub mod losses;
 pub mod old_frames;
+mod programs;
 mod sending;
-mod to_client;
-pub mod trace;
 mod uplinks;
-
-pub use to_client::ToClient;
 
 use super::application::ApplicationRun;
 use super::check::store::Reference;
 use super::check::{Checks, Fact};
 use super::random::Random;
-use crate::client::coordination::ClaimCall;
 use crate::coverage::observed;
 use crate::fabric::chronicle::Chronicle;
 use crate::fabric::losses::Losses;
 use crate::fabric::old_frames::OldFrames;
-use crate::fabric::trace::Trace;
 use crate::fabric::uplinks::Uplinks;
-use crate::world::backups::Backups;
+use crate::trace::Trace;
+use backups::Backups;
+use claim_call::ClaimCall;
 use conclave_crypto::digest::Digest;
 use conclave_protocol::candidacy::Candidacy;
 use conclave_protocol::in_flight::Transmission;

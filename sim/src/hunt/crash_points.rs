@@ -5,11 +5,12 @@
 //! until a run ends before it reaches the boundary. Every property of the simulator has to hold in each run.
 
 use crate::client::{Habit, Load};
-use crate::engine::Simulated;
 use crate::fabric::Conditions;
+use crate::fabric::backups::Backups;
+use crate::fault::Fault;
 use crate::node::{Fate, Speed};
-use crate::plan::{Attackers, Fault, Options, Plan};
-use crate::world::backups::Backups;
+use crate::plan::{Attackers, Options, Plan};
+use crate::story::HasStories;
 use crate::world::{Outcome, World};
 use conclave_crypto::simulation;
 use conclave_engines::pbft::Pbft;
@@ -198,7 +199,7 @@ impl CrashPoints {
         plan
     }
 
-    fn run<E: Simulated>(self, plan: Plan, fate: Fate) -> Ran {
+    fn run<E: HasStories>(self, plan: Plan, fate: Fate) -> Ran {
         simulation::simulate_cryptography(true);
         simulation::make(self.mistake);
         let _ = simulation::take_marks();

@@ -5,7 +5,7 @@ use super::members::QUIET;
 use super::{Mistake, Shape, mistake};
 use crate::application::{RESULTS, ROWS};
 use crate::check::seals;
-use crate::plan::short::Length;
+use crate::plan::Length;
 
 pub(super) const GOVERNANCE: &[&str] = &["governance"];
 

@@ -3,7 +3,7 @@
 use super::unequal::of;
 use super::{Mistake, Shape, mistake};
 use crate::check::keeping;
-use crate::plan::unequal::Unequal::{
+use crate::plan::Unequal::{
     AbruptRestart, FarLeader, FeignedDistance, HastyRestart, LateNomination, NamedLeader,
     RollingRestart, Transfer,
 };

@@ -2,7 +2,7 @@
 
 use super::{FAULTS, Mistake, Shape, mistake};
 use crate::check::echoes;
-use crate::plan::short::Length;
+use crate::plan::Length;
 use crate::world::adoption::KEPT;
 use crate::world::lost_journals::{OLD_DISKS, REJOIN};
 use conclave_protocol::protocols::EngineKind;

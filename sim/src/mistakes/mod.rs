@@ -30,10 +30,9 @@ mod voters;
 
 use super::application::Workload;
 use super::check::callers;
-use super::operators::Wish;
-use super::plan::short::Length;
-use super::plan::unequal::Unequal;
 use super::plan::{Attackers, Options, StoryChoice, Switch};
+use crate::plan::{Length, Unequal};
+use crate::wish::Wish;
 use conclave_protocol::protocols::{EngineKind, Relative};
 
 /// The kind of run that may show a mistake. The seed decides everything that is not fixed here.

@@ -3,8 +3,7 @@
 use super::applications::PROBED;
 use super::{Mistake, Shape, mistake};
 use crate::application::{RESULTS, ROWS, STREAMS};
-use crate::plan::Switch;
-use crate::plan::short::Length;
+use crate::plan::{Length, Switch};
 
 const MODULE: Shape = Shape { application: Some("module"), calm: true, ..PROBED };
 const CALM: &[Shape] = &[MODULE];

@@ -1,8 +1,7 @@
 //! Bugs that hunts have found in the product.
 
 use super::{Mistake, Shape, mistake, with};
-use crate::plan::Switch;
-use crate::plan::short::Length;
+use crate::plan::{Length, Switch};
 use crate::world::slow_links::LIARS_RAISE_NOTHING;
 use conclave_protocol::protocols::EngineKind;
 

@@ -3,8 +3,7 @@
 use super::{FAULTS, Mistake, Shape, Who, mistake, told, with};
 use crate::check::proofs;
 use crate::check::tendermint::turns;
-use crate::plan::Switch;
-use crate::plan::short::Length;
+use crate::plan::{Length, Switch};
 use crate::story::rounds::{PROMPT, THRIFTY};
 use conclave_protocol::protocols::EngineKind;
 

@@ -5,8 +5,7 @@ use super::members::QUIET;
 use super::{Mistake, SEED, Shape, Who, mistake};
 use crate::check::{claims, following, proofs, store};
 use crate::client::witnesses;
-use crate::plan::short::Length;
-use crate::plan::{StoryChoice, Switch};
+use crate::plan::{Length, StoryChoice, Switch};
 use crate::world::browsing;
 use conclave_protocol::protocols::EngineKind;
 

@@ -1,7 +1,7 @@
 //! The mistakes that only unequal clients and members show.
 
 use super::{Mistake, SEED, Shape, mistake};
-use crate::plan::unequal::Unequal::{
+use crate::plan::Unequal::{
     self, Calls, Clients, Drip, FalseAlarm, Far, Junk, Needed, OneReplyShort, Pauses, SlowMember,
     SlowPeer,
 };

@@ -1,9 +1,8 @@
 //! The feeds and the pages that a simulated process serves. A node has a thread for each; here they run at once.
 
 use super::Node;
-use super::disk::LedgerDisk;
 use crate::check::Fact;
-use crate::client::coordination::HEARTBEAT_MS;
+use crate::disk::LedgerDisk;
 use crate::engine::Simulated;
 use crate::fabric::Fabric;
 use conclave_consensus::host::{
@@ -16,6 +15,9 @@ use conclave_protocol::outcome::Found;
 use conclave_protocol::table::StorageError;
 use conclave_protocol::types::ClientId;
 use std::sync::Arc;
+
+/// The heartbeat of feeds, milliseconds. It is shorter than a node's, as the timeouts are.
+pub(crate) const HEARTBEAT_MS: u64 = 100;
 
 /// The feeds of a process.
 pub(crate) struct Feeds {

@@ -1,8 +1,8 @@
 //! The executor thread and the background thread of a simulated process, as the node has them.
 
-use super::disk::LedgerDisk;
 use super::{Ended, Loss, Node, Process, Task};
 use crate::check::Fact;
+use crate::disk::LedgerDisk;
 use crate::engine::Simulated;
 use crate::fabric::{Event, Fabric, Wake};
 use crate::structure::decode;

@@ -1,7 +1,7 @@
 //! A replica that computes another state than its peers, and the rebuilding of its ledger.
 
 use super::Node;
-use super::disk::LedgerDisk;
+use crate::disk::LedgerDisk;
 use crate::engine::Simulated;
 use crate::fabric::Fabric;
 use conclave_ledger::executor::{RebuildError, Replay};

@@ -5,9 +5,9 @@
 //! [`crate::node::transfer`] with the real state transfer. In place of the node's threads and their queues a process has
 //! inboxes and wake-ups, so that the seed decides in which order threads run.
 
+mod application;
 mod archive;
 mod candidacy;
-pub mod disk;
 pub(crate) mod effects;
 pub(crate) mod feeds;
 pub mod home;
@@ -17,13 +17,16 @@ mod links;
 mod membership;
 mod miscomputing;
 pub(crate) mod order;
+mod pruning;
+mod restore;
+mod traitor;
 pub(crate) mod transfer;
 
 use super::adversary::Traitor;
 use super::check::Fact;
 use super::engine::{Recovery, Simulated, StartError};
 use super::fabric::{Event, Fabric, Wake};
-use crate::node::disk::{JournalDisk, LedgerDisk};
+use crate::disk::{JournalDisk, LedgerDisk};
 use crate::node::feeds::Feeds;
 use crate::node::home::{Home, Standing};
 use crate::node::links::PeerLinks;

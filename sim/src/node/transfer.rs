@@ -1,9 +1,9 @@
 //! State transfer of a simulated process. It drives the real [`TransferHost`] as the node's thread for transfers does.
 
-use super::disk::LedgerDisk;
 use super::{Ended, Node, Task};
 use crate::check::Fact;
 use crate::coverage::kinds;
+use crate::disk::LedgerDisk;
 use crate::engine::Simulated;
 use crate::fabric::Fabric;
 use crate::keys;

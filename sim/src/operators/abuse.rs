@@ -2,10 +2,11 @@
 
 use super::errand::{Errand, Step};
 use super::wishes::{decide, join_replica, owner_and_organization, set_limit};
-use super::{Operators, Scene, Whom};
+use super::{Operators, Scene};
 use crate::adversary::history_forgers;
 use crate::engine::Simulated;
 use crate::keys;
+use crate::wish::{Abuse, Whom};
 use conclave_protocol::frames::browse_wire::{Query, Reply};
 use conclave_protocol::governance::{Motion, Operation, Seating};
 use conclave_protocol::join::Join;
@@ -14,41 +15,6 @@ use conclave_protocol::types::ReplicaId;
 
 /// An id that no replica of a simulation has.
 const UNUSED_ID: u16 = 900;
-
-/// A change that breaks a rule of governance.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Abuse {
-    /// A join file is altered after it was signed.
-    AlteredJoin,
-    /// An observer is admitted and removed, and then its id or its key is offered again.
-    Return,
-    /// A second replica of one organization joins, and the proposal does not say that this may be more than f.
-    Concentration,
-    /// The timeout falls to less than half.
-    ShortTimeout,
-    /// A replica gets two new keys on one day.
-    TwoRotations,
-    /// An owner anchors forged headers, and then the true ones.
-    InventedPast,
-    /// The thief of an owner's key registers its successor as a client, before and during the vote.
-    Veto,
-    /// Every other owner tries what only the owner of one replica may do.
-    Trespass,
-}
-
-impl Abuse {
-    /// All of them.
-    pub const ALL: &[Self] = &[
-        Self::AlteredJoin,
-        Self::Return,
-        Self::Concentration,
-        Self::ShortTimeout,
-        Self::TwoRotations,
-        Self::InventedPast,
-        Self::Veto,
-        Self::Trespass,
-    ];
-}
 
 impl Operators {
     pub(super) fn abuse<E: Simulated>(

@@ -12,9 +12,6 @@ pub(crate) mod sealer;
 mod senders;
 mod wishes;
 
-pub use abuse::Abuse;
-pub use wishes::{Whom, Wish};
-
 use self::errand::{Errand, Progress};
 use self::senders::Senders;
 use crate::application::Agenda;
@@ -25,6 +22,7 @@ use crate::keys;
 use crate::node::Node;
 use crate::plan::members::MemberPlan;
 use crate::random::Random;
+use crate::wish::{Whom, Wish};
 use conclave_crypto::keys::SecretKey;
 use conclave_protocol::quorum::Faults;
 use conclave_protocol::roster::Stage;

@@ -1,5 +1,6 @@
 //! Options that exclude each other. A run would ignore one of them, and pass without having tried it.
 
+use super::features::story_allows;
 use super::{Attackers, Feature, Options, StoryChoice, Switch};
 use crate::adversary::catalogue;
 use crate::story;
@@ -50,7 +51,7 @@ impl Options {
                 *it == Feature::Changes && self.wish.is_none() && story::changes_members(name)
             };
             if let Some(feature) =
-                self.features().find(|it| !story::allows(name, *it) && !is_own(it))
+                self.features().find(|it| !story_allows(name, *it) && !is_own(it))
             {
                 return Some(format!("the story {name} cannot have the feature {feature:?}"));
             }

@@ -1,31 +1,13 @@
 //! The part of a plan in which clients use calls, reads at a revision, watches, leases and locks.
 
-use super::{Attackers, Fault, Options, Plan};
+use super::{Attackers, Options, Plan};
 use crate::adversary;
+use crate::client::coordination::CoordinationPlan;
+use crate::fault::Fault;
 use crate::random::Random;
 
 /// Faults that are to meet the votes on leases last this long, microseconds. The first votes come after three seconds.
 const VOTES_UNTIL: u64 = 4_500_000;
-
-/// Everything that a seed decides about coordination.
-#[derive(Clone, Debug)]
-pub struct CoordinationPlan {
-    /// The steps of each client before the faults end.
-    pub steps: u64,
-    /// The longest time between two steps, microseconds.
-    pub pause: u64,
-    /// Whether clients take leases and locks.
-    pub leases: bool,
-    /// Whether they compact.
-    pub compacts: bool,
-    /// Until this time every second frame that a client sends about a feed is lost, as at a replica whose queue is
-    /// full; microseconds.
-    pub lossy_until: u64,
-    /// Whether links and disks work, and no attacker disturbs agreement.
-    pub is_calm: bool,
-    /// The clients' source of random numbers.
-    pub random: Random,
-}
 
 /// Lets the clients of a plan coordinate.
 pub(super) fn add(plan: &mut Plan, options: &Options) {

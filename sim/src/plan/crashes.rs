@@ -1,6 +1,6 @@
 //! The differences in plans for a protocol whose replicas crash and never lie.
 
-use super::Fault;
+use crate::fault::Fault;
 use crate::random::Random;
 use crate::story::{OF_RAFT, StoryEntry};
 use conclave_protocol::membership::Limits;

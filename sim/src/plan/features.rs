@@ -3,7 +3,8 @@
 use super::{Attackers, Options, Plan, StoryChoice, Switch, coordination};
 use crate::adversary::{self, splicer};
 use crate::application::Workload;
-use crate::operators::Wish;
+use crate::story::{changes_members, split_ledgers};
+use crate::wish::Wish;
 use Feature::{
     Attack, Bursts, Changes, Coordination, Faults, Haste, Independence, LostJournals, Module,
     NativeApplication, Pruning, Seals, SlowLinks, Splicer, Story, Unequal,
@@ -139,7 +140,7 @@ impl Options {
             && !self.has(feature)
             && feature.occurs_with(self.protocol)
             && (may_switch || !AFTER_THE_SWITCH.contains(&feature))
-            && !matches!(self.story, StoryChoice::Story(name) if !crate::story::allows(name, feature))
+            && !matches!(self.story, StoryChoice::Story(name) if !story_allows(name, feature))
     }
 }
 
@@ -178,4 +179,13 @@ impl Plan {
 
 fn attacks_changes(name: &str) -> bool {
     [adversary::of_members(), adversary::of_bundles()].concat().iter().any(|it| it.name == name)
+}
+
+/// Whether the story of this name can be told beside this feature.
+pub(super) fn story_allows(name: &str, feature: Feature) -> bool {
+    if name == split_ledgers::TALE.name {
+        // It has more than f faulty replicas already, and rebuilds their ledgers.
+        return matches!(feature, Feature::Faults | Feature::Bursts | Feature::Story);
+    }
+    feature != Feature::Changes || !changes_members(name)
 }

@@ -1,6 +1,7 @@
 //! Planned stops and operators' transfers, which some runs have among their other faults.
 
-use super::{Fault, Plan};
+use super::Plan;
+use crate::fault::Fault;
 use crate::random::Random;
 
 /// Runs of a thousand with faults that have hand-overs too.

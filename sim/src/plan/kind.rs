@@ -42,7 +42,7 @@ impl RunKind {
 mod tests {
     use super::RunKind::{Cluster, Colluders, Requests};
     use super::*;
-    use crate::plan::short::Length;
+    use crate::plan::options::Length;
 
     #[test]
     fn a_default_hunt_has_every_kind_and_an_aimed_one_only_its_own() {

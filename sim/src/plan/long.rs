@@ -2,7 +2,8 @@
 //!
 //! A seed has up to a dozen faults of a few kinds. Each further stage draws as many again, of its own kinds.
 
-use super::{Fault, FaultPicker, Options, Plan, crashes};
+use super::{FaultPicker, Options, Plan, crashes};
+use crate::fault::Fault;
 use crate::random::Random;
 use conclave_protocol::protocols::EngineKind;
 

@@ -1,13 +1,13 @@
 //! The part of a plan in which the cluster switches its version and changes its members.
 
-use super::short::Length;
+use super::options::Length;
 use super::{Attackers, Feature, Options, StoryChoice};
 use crate::adversary::{self, Make};
 use crate::application::Agenda;
 use crate::client::Habit;
-use crate::operators::{Abuse, Whom, Wish};
 use crate::random::Random;
 use crate::story;
+use crate::wish::{Abuse, Whom, Wish};
 use conclave_protocol::membership::Limits;
 use conclave_protocol::protocols::EngineKind;
 use conclave_protocol::quorum::Faults;

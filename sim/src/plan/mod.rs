@@ -3,6 +3,7 @@
 //! `swarm` first decides which [`Feature`]s the run has. Then each feature adds its part, from a generator of its own, so that a
 //! change to one part leaves the others as they are.
 
+mod application;
 mod contradictions;
 pub mod coordination;
 mod crashes;
@@ -21,30 +22,31 @@ pub mod rare;
 mod rounds;
 pub mod short;
 pub mod slow_links;
+pub(crate) mod stability;
+mod stories;
 mod swarm;
 pub mod unequal;
 
-pub use faults::Fault;
 pub use features::Feature;
 pub use kind::RunKind;
-pub use options::{Attackers, Options, StoryChoice, Switch, protocol_arguments};
+pub use options::{Attackers, Length, Options, StoryChoice, Switch, Unequal, protocol_arguments};
 
-use self::coordination::CoordinationPlan;
 use self::everyday::Everyday;
 use self::faults::{FaultPicker, weather};
+use self::features::story_allows;
 use self::lost_journals::LossPlan;
 use self::members::MemberPlan;
-use self::short::Length;
 use self::slow_links::Bandwidth;
-use self::unequal::Unequal;
 use super::adversary::{self, Make};
-use super::application::{self, ApplicationRun};
+use super::application::ApplicationRun;
 use super::check::keeping;
 use super::client::{Habit, Load};
 use super::fabric::Conditions;
 use super::node::Speed;
 use super::random::Random;
 use super::story::{self, StoryEntry};
+use crate::client::coordination::CoordinationPlan;
+use crate::fault::Fault;
 use conclave_protocol::membership::Limits;
 use conclave_protocol::protocols::{EngineKind, Relative};
 use conclave_protocol::quorum::Faults;
@@ -146,7 +148,7 @@ impl Plan {
                 short::arm(&mut plan, given);
                 short::vary_clients(&mut plan, options);
             }
-            story::narrow_window::prepare(&mut plan);
+            stories::narrow_the_window(&mut plan);
             rounds::adapt(&mut plan, options);
         }
         if options.bursts {
@@ -206,7 +208,7 @@ impl Plan {
         }
         // Attackers are drawn from a generator of their own, so that a new attack changes only the runs in which it
         // takes part.
-        let bars_liars = matches!(options.story, StoryChoice::Story(name) if !story::allows(name, Feature::Attack));
+        let bars_liars = matches!(options.story, StoryChoice::Story(name) if !story_allows(name, Feature::Attack));
         let attacking =
             if healthy || !liars || bars_liars { &Attackers::None } else { &options.attackers };
         let (mut traitors, mut hostile) = attackers(&mut random.fork(), n, attacking);

@@ -1,12 +1,8 @@
 //! The settings that the command line may fix.
 
-use super::short::Length;
-use super::unequal::Unequal;
-use super::{crashes, rounds};
 use crate::application::Workload;
-use crate::operators::Wish;
-use crate::random::Random;
-use crate::story::{self, StoryEntry};
+use crate::story;
+use crate::wish::Wish;
 use clap::ValueEnum;
 use conclave_protocol::protocols::{EngineKind, Protocol, Relative};
 
@@ -32,6 +28,81 @@ pub enum Attackers {
     None,
     /// Up to f replicas that play this attack, or one client.
     Named(String),
+}
+
+/// The length of runs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+pub enum Length {
+    /// The whole life of a cluster of any size
+    #[default]
+    Long,
+    /// The smallest cluster in one hard situation
+    Short,
+    /// One seed in twenty is long
+    Mixed,
+}
+
+/// The situation of a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Unequal {
+    /// A busy and an occasional client on distant hosts; at first each request is expensive
+    Clients,
+    /// The same, and at first each block is expensive
+    Calls,
+    /// A member on a slow link is away, and returns under load
+    SlowMember,
+    /// The same with values up to 200 kB, while a liar keeps suspecting PBFT's primary
+    FalseAlarm,
+    /// Another member returns, and may ask the slow one for its blocks
+    SlowPeer,
+    /// A member returns to an idle cluster, and a peer drips a frame that never ends
+    Drip,
+    /// The same, and the frame comes as quickly as over a slow link
+    Junk,
+    /// The same, and that peer withholds its checkpoints, so that the others need the member
+    Needed,
+    /// One member after the other is paused
+    Pauses,
+    /// A write takes longer than the cluster's timeout, because all hosts are far apart
+    Far,
+    /// PBFT's primary sends a frame that never ends, and lets only one other replica execute
+    OneReplyShort,
+    /// One member after the other is stopped and started
+    RollingRestart,
+    /// The same, and none hands over
+    AbruptRestart,
+    /// All members are restarted within a moment, so that at times no quorum runs
+    HastyRestart,
+    /// The leader's operator names the last in turn as its successor; with PBFT the first has crashed
+    Transfer,
+    /// The leader is far from the others and from the client
+    FarLeader,
+    /// The same, but an operator has named that leader
+    NamedLeader,
+    /// One backup is far from the primary, and the next in turn feigns to be
+    FeignedDistance,
+    /// Long after it has handed over, a former primary nominates another successor
+    LateNomination,
+}
+
+impl Unequal {
+    /// Whether this can occur with this protocol. With Raft nobody lies, and a follower fetches from its leader.
+    #[must_use]
+    pub fn occurs_with(self, protocol: EngineKind) -> bool {
+        match self {
+            Self::FalseAlarm
+            | Self::OneReplyShort
+            | Self::AbruptRestart
+            | Self::HastyRestart
+            | Self::FeignedDistance
+            | Self::LateNomination => protocol == EngineKind::Pbft,
+            Self::Transfer | Self::FarLeader | Self::NamedLeader => !protocol.rotates(),
+            Self::SlowPeer | Self::Drip | Self::Junk | Self::Needed | Self::Far => {
+                protocol != EngineKind::Raft
+            }
+            _ => true,
+        }
+    }
 }
 
 /// The settings that the command line may fix. The seed decides all others.
@@ -189,21 +260,6 @@ impl Options {
             choice("length", Some(self.length), Some(Length::Mixed)),
         ];
         all.into_iter().flatten().collect()
-    }
-
-    /// Returns the story of this seed. A run without other faults has only one that was asked for.
-    pub(super) fn story_of(&self, seed: u64) -> Option<(StoryEntry, Random)> {
-        match self.story {
-            StoryChoice::Story(name) => story::of(seed, Some(name)),
-            StoryChoice::Nothing | StoryChoice::Rare if self.calm || self.lost_journals => None,
-            StoryChoice::Nothing | StoryChoice::Rare if self.protocol == EngineKind::Raft => {
-                crashes::story(seed)
-            }
-            StoryChoice::Nothing | StoryChoice::Rare if self.protocol.rotates() => {
-                rounds::story(seed)
-            }
-            StoryChoice::Nothing | StoryChoice::Rare => story::of(seed, None),
-        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! The part of a plan in which replicas prune their blocks, and others need those blocks.
 
-use super::{Fault, Plan};
+use super::Plan;
+use crate::fault::Fault;
 use crate::random::Random;
 use conclave_protocol::retention::Retention;
 

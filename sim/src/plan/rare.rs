@@ -1,9 +1,10 @@
 //! Faults that have an effect only if they come together: a few in a hundred seeds have such a combination beside the
 //! rest.
 
-use super::{Fault, Plan};
+use super::Plan;
 use crate::client::Habit;
 use crate::fabric::Votes;
+use crate::fault::Fault;
 use crate::random::Random;
 
 /// Runs of a thousand that have such a combination.

@@ -2,9 +2,10 @@
 //!
 //! A long seed is a cluster's whole life, and most of its frames repeat the normal case.
 
-use super::{Attackers, Fault, Feature, Options, Plan};
+use super::{Attackers, Feature, Options, Plan};
 use crate::adversary::{self, Make, repeater};
 use crate::client::Habit;
+use crate::fault::Fault;
 use crate::random::Random;
 use conclave_protocol::membership::Limits;
 
@@ -13,18 +14,6 @@ const REQUESTS: u64 = 12;
 
 /// The further reads of each kind in a run whose members change, so that some meet the change.
 const MORE_READS: u64 = 30;
-
-/// The length of runs.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
-pub enum Length {
-    /// The whole life of a cluster of any size
-    #[default]
-    Long,
-    /// The smallest cluster in one hard situation
-    Short,
-    /// One seed in twenty is long
-    Mixed,
-}
 
 /// Packs the faults and the requests into a few timeouts, with checkpoints among them.
 pub(super) fn trim(heal_at: &mut u64, clients: &mut [Habit], limits: &mut Limits) {

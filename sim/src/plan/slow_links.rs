@@ -4,9 +4,10 @@
 //! last client makes small requests throughout. The others send a burst of large ones that they do not wait for, or one
 //! that they do wait for.
 
-use super::short::Length;
-use super::{Attackers, Fault, Options, Plan};
+use super::options::Length;
+use super::{Attackers, Options, Plan};
 use crate::client::{Habit, Load};
+use crate::fault::Fault;
 use crate::random::Random;
 use conclave_protocol::membership::Limits;
 use conclave_protocol::protocols::EngineKind;

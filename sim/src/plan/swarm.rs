@@ -8,14 +8,15 @@ use super::features::Feature::{
     self, Attack, Bursts, Changes, Coordination, Faults, Haste, Independence, LostJournals, Module,
     NativeApplication, Pruning, Seals, SlowLinks, Splicer, Story, Unequal,
 };
+use super::features::story_allows;
 use super::kind::{OTHERS, PERIOD};
-use super::short::Length;
-use super::{Attackers, Options, StoryChoice, Switch, unequal};
+use super::options::Length;
+use super::{Attackers, Options, StoryChoice, Switch};
 use crate::adversary::{self, splicer};
 use crate::application::Workload;
-use crate::operators::{Whom, Wish};
 use crate::random::Random;
 use crate::story;
+use crate::wish::{Whom, Wish};
 use clap::ValueEnum;
 use conclave_protocol::protocols::EngineKind;
 
@@ -168,7 +169,7 @@ fn add(options: &mut Options, feature: Feature, turn: usize, random: &mut Random
         }
         SlowLinks => options.slow_links = Switch::Always,
         Unequal => {
-            let all = unequal::Unequal::value_variants().iter().copied();
+            let all = super::options::Unequal::value_variants().iter().copied();
             options.unequal =
                 in_turn(&Vec::from_iter(all.filter(|it| it.occurs_with(protocol))), turn);
         }
@@ -194,7 +195,7 @@ fn stories(options: &Options) -> Vec<&'static str> {
             && it.replicas.zip(options.replicas).is_none_or(|(needed, n)| needed == n)
             && (options.relative.is_some() || !story::is_of_relatives(it.name))
             && (options.changes != Switch::Never || !story::changes_members(it.name))
-            && options.features().all(|feature| story::allows(it.name, feature))
+            && options.features().all(|feature| story_allows(it.name, feature))
     });
     fitting.map(|it| it.name).collect()
 }

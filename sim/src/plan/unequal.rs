@@ -1,11 +1,11 @@
 //! The plans in which clients or members are unequal, and nothing else is wrong. Their limits and times are those of real clusters.
 
-use super::short::Length;
-use super::{Attackers, Fault, Options, Plan, RECONNECT};
+use super::options::{Length, Unequal};
+use super::{Attackers, Options, Plan, RECONNECT};
 use crate::client::{Habit, Load};
 use crate::fabric::Conditions;
+use crate::fault::Fault;
 use crate::random::Random;
-use clap::ValueEnum;
 use conclave_protocol::membership::Limits;
 use conclave_protocol::protocols::EngineKind;
 
@@ -36,69 +36,6 @@ pub(crate) const NOMINATES_LATE: u64 = SETTLED + 12 * SECOND;
 
 /// The time from a far replica to the others.
 pub(crate) const OVERSEAS: u64 = 100_000;
-
-/// The situation of a run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Unequal {
-    /// A busy and an occasional client on distant hosts; at first each request is expensive
-    Clients,
-    /// The same, and at first each block is expensive
-    Calls,
-    /// A member on a slow link is away, and returns under load
-    SlowMember,
-    /// The same with values up to 200 kB, while a liar keeps suspecting PBFT's primary
-    FalseAlarm,
-    /// Another member returns, and may ask the slow one for its blocks
-    SlowPeer,
-    /// A member returns to an idle cluster, and a peer drips a frame that never ends
-    Drip,
-    /// The same, and the frame comes as quickly as over a slow link
-    Junk,
-    /// The same, and that peer withholds its checkpoints, so that the others need the member
-    Needed,
-    /// One member after the other is paused
-    Pauses,
-    /// A write takes longer than the cluster's timeout, because all hosts are far apart
-    Far,
-    /// PBFT's primary sends a frame that never ends, and lets only one other replica execute
-    OneReplyShort,
-    /// One member after the other is stopped and started
-    RollingRestart,
-    /// The same, and none hands over
-    AbruptRestart,
-    /// All members are restarted within a moment, so that at times no quorum runs
-    HastyRestart,
-    /// The leader's operator names the last in turn as its successor; with PBFT the first has crashed
-    Transfer,
-    /// The leader is far from the others and from the client
-    FarLeader,
-    /// The same, but an operator has named that leader
-    NamedLeader,
-    /// One backup is far from the primary, and the next in turn feigns to be
-    FeignedDistance,
-    /// Long after it has handed over, a former primary nominates another successor
-    LateNomination,
-}
-
-impl Unequal {
-    /// Whether this can occur with this protocol. With Raft nobody lies, and a follower fetches from its leader.
-    #[must_use]
-    pub fn occurs_with(self, protocol: EngineKind) -> bool {
-        match self {
-            Self::FalseAlarm
-            | Self::OneReplyShort
-            | Self::AbruptRestart
-            | Self::HastyRestart
-            | Self::FeignedDistance
-            | Self::LateNomination => protocol == EngineKind::Pbft,
-            Self::Transfer | Self::FarLeader | Self::NamedLeader => !protocol.rotates(),
-            Self::SlowPeer | Self::Drip | Self::Junk | Self::Needed | Self::Far => {
-                protocol != EngineKind::Raft
-            }
-            _ => true,
-        }
-    }
-}
 
 /// The plan of a seed in this situation.
 pub(super) fn draw(seed: u64, unequal: Unequal, given: &Options) -> Plan {

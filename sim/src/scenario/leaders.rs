@@ -5,7 +5,7 @@
 use super::raft::{ask, crash, cut, part};
 use super::script::{ClusterView, Step, Then};
 use super::{PLAIN, Scenario, TIMEOUT_MS, play_script};
-use crate::plan::Fault;
+use crate::fault::Fault;
 use conclave_protocol::protocols::{EngineKind, Protocol};
 use std::fmt::Write as _;
 

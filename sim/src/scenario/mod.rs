@@ -18,12 +18,13 @@ pub use self::diagram::Election;
 use self::diagram::{Diagram, Lines};
 use self::script::{Script, Step};
 use super::client::{Habit, Load};
-use super::engine::Simulated;
 use super::fabric::Conditions;
 use super::node::Speed;
-use super::plan::{Attackers, Fault, Options, Plan};
+use super::plan::{Attackers, Options, Plan};
+use super::story::HasStories;
 use super::story::Story;
 use super::world::World;
+use crate::fault::Fault;
 use conclave_crypto::simulation;
 use conclave_engines::pbft::Pbft;
 use conclave_engines::raft::family::Family;
@@ -174,7 +175,7 @@ fn play_script(scenario: &Scenario, seed: u64) -> (Played, bool) {
 }
 
 /// Plays one seed of a scenario. Returns the result, and whether its elections went as the scenario needs.
-fn play_with<E: Simulated>(
+fn play_with<E: HasStories>(
     scenario: &Scenario,
     seed: u64,
     script: impl Fn(Arc<Mutex<Diagram>>) -> Option<Box<dyn Story<E>>>,

@@ -2,7 +2,7 @@
 
 use super::{PLAIN, Scenario};
 use crate::fabric::End;
-use crate::plan::Fault;
+use crate::fault::Fault;
 
 /// Every scenario of PBFT.
 pub(super) const ALL: &[Scenario] = &[

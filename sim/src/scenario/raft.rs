@@ -3,7 +3,7 @@
 use super::script::{ClusterView, LONG, Step, Then};
 use super::{Election, PLAIN, Scenario};
 use crate::fabric::End;
-use crate::plan::Fault;
+use crate::fault::Fault;
 use conclave_protocol::protocols::EngineKind;
 
 /// The settings of scenarios of Raft.
@@ -412,7 +412,8 @@ const DIVERGENT_LOGS: &[Step] = &[
 
 /// Figure 8, where S1 to S5 are replicas 0 to 4.
 mod figure_8 {
-    use super::{ClusterView, Fault, Then, ask, crash, cut, part, start};
+    use super::{ClusterView, Then, ask, crash, cut, part, start};
+    use crate::fault::Fault;
 
     pub(super) fn a(scene: &ClusterView<'_>) -> Then {
         let text = "(a) of the others only r1 hears r0 now. A client writes twice";

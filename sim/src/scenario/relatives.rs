@@ -3,7 +3,7 @@
 use super::raft::{ask, crash, cut, slow};
 use super::script::{ClusterView, Then};
 use super::{PLAIN, Scenario};
-use crate::plan::Fault;
+use crate::fault::Fault;
 use conclave_protocol::protocols::{EngineKind, Relative};
 
 const PAXOS: Scenario =

@@ -5,8 +5,8 @@
 
 use super::diagram::{Diagram, Election};
 use crate::check::raft::Log;
+use crate::fault::Fault;
 use crate::node::Node;
-use crate::plan::Fault;
 use crate::story::{Next, Story};
 use conclave_engines::raft::family::Family;
 use conclave_protocol::engine_status::ReplicaRole;

@@ -3,7 +3,7 @@
 use super::{PLAIN, Scenario};
 use crate::fabric::End;
 use crate::fabric::losses::{Losses, Lost};
-use crate::plan::Fault;
+use crate::fault::Fault;
 use conclave_protocol::protocols::EngineKind;
 
 const TENDERMINT: Scenario = Scenario { protocol: EngineKind::Tendermint, ..PLAIN };

@@ -4,8 +4,8 @@
 
 use super::{INTERVAL, Next, Story, StoryEntry, Tell, ask};
 use crate::engine::Simulated;
+use crate::fault::Fault;
 use crate::node::Node;
-use crate::plan::Fault;
 use crate::random::Random;
 
 pub(super) const TALE: StoryEntry = StoryEntry {

@@ -2,8 +2,8 @@
 //! prune meanwhile, it returns by a state transfer, which leaves the wrong block below a gap.
 
 use super::{INTERVAL, Next, Story, StoryEntry, Tell, ask, cut_off};
+use crate::fault::Fault;
 use crate::node::Node;
-use crate::plan::Fault;
 use crate::random::Random;
 use conclave_crypto::digest::Digest;
 use conclave_protocol::types::Sequence;

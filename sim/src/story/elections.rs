@@ -3,8 +3,8 @@
 //! while, and the network delivers frames of earlier terms again.
 
 use super::{Next, Story, StoryEntry, Tell, ask};
+use crate::fault::Fault;
 use crate::node::Node;
-use crate::plan::Fault;
 use crate::random::Random;
 use conclave_engines::raft::family::Family;
 use conclave_protocol::engine_status::ReplicaRole;

@@ -3,8 +3,8 @@
 //! they be committed? Then S5 returns, is elected, and overwrites them.
 
 use super::{Next, Story, StoryEntry, Tell, ask};
+use crate::fault::Fault;
 use crate::node::Node;
-use crate::plan::Fault;
 use conclave_engines::raft::family::Family;
 use conclave_engines::raft::message::Position;
 use conclave_protocol::engine_status::ReplicaRole;

@@ -7,8 +7,8 @@
 
 use super::{Next, Story, StoryEntry, Tell, ask, cut_off, is_sound};
 use crate::engine::Simulated;
+use crate::fault::Fault;
 use crate::node::Node;
-use crate::plan::Fault;
 use crate::random::Random;
 
 pub(super) const TALE: StoryEntry = StoryEntry {

@@ -3,8 +3,8 @@
 //! begun before they lead.
 
 use super::{Next, Story, StoryEntry, Tell, ask};
+use crate::fault::Fault;
 use crate::node::Node;
-use crate::plan::Fault;
 use crate::random::Random;
 
 pub(super) const TALE: StoryEntry = StoryEntry {

@@ -16,14 +16,14 @@ pub(super) mod narrow_window;
 mod newer_snapshot;
 mod old_replies;
 pub(super) mod rounds;
-mod split_ledgers;
+pub(crate) mod split_ledgers;
 mod two_certificates;
 mod voters;
 
 use super::engine::Simulated;
 use super::node::Node;
-use super::plan::{Fault, Feature};
 use super::random::Random;
+use crate::fault::Fault;
 use conclave_engines::pbft::Pbft;
 use conclave_engines::raft::family::Family;
 use conclave_engines::tendermint::Tendermint;
@@ -78,6 +78,39 @@ impl Tell {
     #[must_use]
     pub fn is_of_tendermint(self) -> bool {
         matches!(self, Self::Tendermint(_) | Self::Byzantine(..))
+    }
+}
+
+/// An engine about which stories are told.
+pub trait HasStories: Simulated {
+    /// Makes the story, if it is about this protocol.
+    fn told(tell: Tell, random: Random) -> Option<Box<dyn Story<Self>>>;
+}
+
+impl HasStories for Pbft {
+    fn told(tell: Tell, random: Random) -> Option<Box<dyn Story>> {
+        match tell {
+            Tell::Pbft(tell) | Tell::Byzantine(tell, _) => Some(tell(random)),
+            Tell::Tendermint(_) | Tell::Raft(_) => None,
+        }
+    }
+}
+
+impl HasStories for Tendermint {
+    fn told(tell: Tell, random: Random) -> Option<Box<dyn Story<Self>>> {
+        match tell {
+            Tell::Tendermint(tell) | Tell::Byzantine(_, tell) => Some(tell(random)),
+            Tell::Pbft(_) | Tell::Raft(_) => None,
+        }
+    }
+}
+
+impl HasStories for Family {
+    fn told(tell: Tell, random: Random) -> Option<Box<dyn Story<Self>>> {
+        match tell {
+            Tell::Pbft(_) | Tell::Tendermint(_) | Tell::Byzantine(..) => None,
+            Tell::Raft(tell) => Some(tell(random)),
+        }
     }
 }
 
@@ -159,15 +192,6 @@ pub fn named(name: &str) -> Option<StoryEntry> {
 #[must_use]
 pub fn changes_members(name: &str) -> bool {
     OF_MEMBERS.iter().any(|tale| tale.name == name) || is_of_relatives(name)
-}
-
-/// Whether the story of this name can be told beside this feature.
-pub(crate) fn allows(name: &str, feature: Feature) -> bool {
-    if name == split_ledgers::TALE.name {
-        // It has more than f faulty replicas already, and rebuilds their ledgers.
-        return matches!(feature, Feature::Faults | Feature::Bursts | Feature::Story);
-    }
-    feature != Feature::Changes || !changes_members(name)
 }
 
 /// Whether the story of this name is about Raft's relatives, and not about Raft.

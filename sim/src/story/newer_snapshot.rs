@@ -2,8 +2,8 @@
 //! intact, but beside that ledger it would look like an old copy. The story needs seven replicas.
 
 use super::{Next, Story, StoryEntry, Tell, ask, cut_off, is_sound};
+use crate::fault::Fault;
 use crate::node::Node;
-use crate::plan::Fault;
 
 pub(super) const TALE: StoryEntry = StoryEntry {
     name: "newer-snapshot",

@@ -5,8 +5,8 @@
 
 use super::figure_8::{ANSWERED, LONGEST, crash, cut, leader};
 use super::{Next, Story, StoryEntry, Tell, ask};
+use crate::fault::Fault;
 use crate::node::Node;
-use crate::plan::Fault;
 use conclave_engines::raft::family::Family;
 use conclave_engines::raft::message::Position;
 use conclave_protocol::engine_status::ReplicaRole;

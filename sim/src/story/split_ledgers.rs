@@ -4,11 +4,11 @@
 use super::{Next, Story, StoryEntry, Tell, ask, is_sound};
 use crate::check::DISPUTES;
 use crate::engine::Simulated;
+use crate::fault::Fault;
 use crate::node::Node;
-use crate::plan::Fault;
 use crate::random::Random;
 
-pub(super) const TALE: StoryEntry = StoryEntry {
+pub(crate) const TALE: StoryEntry = StoryEntry {
     name: "split-ledgers",
     transfers: false,
     replicas: Some(4),

@@ -6,8 +6,8 @@
 
 use super::{Next, Story, StoryEntry, Tell, ask, cut_off};
 use crate::fabric::Votes;
+use crate::fault::Fault;
 use crate::node::Node;
-use crate::plan::Fault;
 use conclave_protocol::types::Sequence;
 
 pub(super) const TALE: StoryEntry = StoryEntry {

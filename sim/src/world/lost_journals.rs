@@ -8,11 +8,11 @@
 
 use super::World;
 use crate::check::Fact;
+use crate::disk::{JournalDisk, LedgerDisk};
 use crate::engine::Simulated;
-use crate::node::disk::{JournalDisk, LedgerDisk};
+use crate::fault::Fault;
 use crate::node::home::Standing;
 use crate::node::{ExecutionCost, Loss, Node};
-use crate::plan::Fault;
 use crate::plan::lost_journals::LossPlan;
 use crate::random::Random;
 use conclave_crypto::reached;

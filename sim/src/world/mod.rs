@@ -5,7 +5,6 @@
 //! [`liveness::bound_ms`], and every correct replica must catch up.
 
 pub(crate) mod adoption;
-pub(crate) mod backups;
 pub(crate) mod browsing;
 pub mod collusion;
 pub(crate) mod lost_journals;
@@ -38,15 +37,17 @@ use super::fabric::{Conditions, Event, Fabric};
 use super::history::History;
 use super::keys;
 use super::node::{Ended, Loss, Node};
-use super::plan::unequal::Unequal;
-use super::plan::{Fault, Plan, RECONNECT};
+use super::plan::{Plan, RECONNECT};
 use super::random::Random;
-use super::story::{Next, Story};
+use super::story::{HasStories, Next, Story};
 use crate::adversary::{change_pipeliner, splicer};
 use crate::client::coordination;
-use crate::fabric::trace::Trace;
+use crate::fabric::backups::Backups;
+use crate::fault::Fault;
+use crate::node::ExecutionCost;
 use crate::node::home::Standing;
-use crate::world::backups::Backups;
+use crate::plan::Unequal;
+use crate::trace::Trace;
 use conclave_crypto::simulation;
 use conclave_engines::pbft::Pbft;
 use conclave_ledger::ledger;
@@ -79,6 +80,9 @@ const END: u64 = 120_000_000;
 
 /// Longest time that a story goes on after the plan's faults have ended, microseconds.
 const STORY: u64 = 6_000_000;
+
+/// The ledgers in a run where the change pipeliner gets to lead. Quicker ones would run out of decided batches now and then.
+const SLOW_LEDGER: ExecutionCost = ExecutionCost { request: 0, block: 10_000, until: u64::MAX };
 
 /// Time between two turns of a traitor, microseconds.
 const TRAITOR_TICK: u64 = 10_000;
@@ -168,10 +172,13 @@ pub struct World<E: Simulated = Pbft> {
 impl<E: Simulated> World<E> {
     /// The cluster of a plan, at its start.
     #[must_use]
-    pub fn new(plan: Plan) -> Self {
+    pub fn new(plan: Plan) -> Self
+    where
+        E: HasStories,
+    {
         let f = plan.f();
         let slow_primaries = slow_primaries::<E>(&plan);
-        let overload_after = keeping::overload_after(&plan);
+        let overload_after = crate::plan::stability::overload_after(&plan);
         let stability = Stability::of(&plan);
         let (is_quiet, has_only_a_story) = (plan.is_quiet(), plan.has_only_a_story());
         let (slow, has_only_liars) = (SlowRun::of(&plan), slow_links::has_only_liars(&plan));
@@ -240,7 +247,7 @@ impl<E: Simulated> World<E> {
         let splices = plan.traitors.iter().any(|(_, attacks)| attacks.contains(&splicer::NAME));
         let pipelines = plan.traitors.iter().any(|(_, it)| it.contains(&change_pipeliner::NAME));
         if pipelines && plan.story.as_ref().is_some_and(|(it, _)| it.name == "liar-leads") {
-            nodes.iter_mut().for_each(|node| node.execution = change_pipeliner::SLOW_LEDGER);
+            nodes.iter_mut().for_each(|node| node.execution = SLOW_LEDGER);
         }
         let told_by = plan.heal_at + STORY;
         let story = plan.story.and_then(|(tale, random)| E::told(tale.tell, random));

@@ -5,9 +5,10 @@ use super::{WATCH, World};
 use crate::check::copies;
 use crate::client::Client;
 use crate::engine::Simulated;
+use crate::fault::Fault;
 use crate::node::Node;
+use crate::plan::Plan;
 use crate::plan::slow_links::Bandwidth;
-use crate::plan::{Fault, Plan};
 use crate::random::Random;
 
 /// The name of the property that f liars leave the learned timeout at its base.

@@ -4,9 +4,10 @@ use super::World;
 use super::slow_links::JUNK_RATES;
 use crate::engine::Simulated;
 use crate::node::ExecutionCost;
+use crate::plan::Unequal;
 use crate::plan::unequal::{
     DELAY, FAR_DELAY, NOMINATES_LATE, OVERLOAD_ENDS, OVERSEAS, RETURNS, SECOND, SETTLED,
-    SLOW_BYTES_PER_MS, Unequal,
+    SLOW_BYTES_PER_MS,
 };
 use conclave_protocol::protocols::EngineKind;
 use std::ops::Range;

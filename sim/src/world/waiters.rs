@@ -81,8 +81,8 @@ impl<E: Simulated> World<E> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::operators::Wish;
     use crate::plan::{Attackers, Options, Plan, Switch};
+    use crate::wish::Wish;
 
     #[test]
     fn a_report_of_liveness_names_the_clients_operators_and_replicas_that_wait() {

@@ -13,8 +13,8 @@ mod splices;
 pub(crate) use splices::Splices;
 
 use super::{Adversary, Attack, Make, TraitorContext, Verdict};
-use crate::fabric::ToClient;
 use crate::structure::decode;
+use crate::to_client::ToClient;
 use conclave_engines::{pbft, tendermint};
 use conclave_ledger::state_sync::TransferMessage;
 use conclave_protocol::frames::page_wire::PageReply;

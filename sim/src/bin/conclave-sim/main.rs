@@ -11,14 +11,12 @@ use conclave_sim::hunt::mutants::{self, Part, Searched};
 use conclave_sim::hunt::stored_seeds::StoredSeeds;
 use conclave_sim::hunt::{self, Found, Hunt, Until};
 use conclave_sim::mistakes::{self, Mistake};
-use conclave_sim::operators::Wish;
-use conclave_sim::plan::short::Length;
-use conclave_sim::plan::unequal::Unequal;
 use conclave_sim::plan::{
-    Attackers, Options, Plan, RunKind, StoryChoice, Switch, protocol_arguments,
+    Attackers, Length, Options, Plan, RunKind, StoryChoice, Switch, Unequal, protocol_arguments,
 };
 use conclave_sim::twins::choice::{Scenario, Space};
 use conclave_sim::twins::hunt::Which;
+use conclave_sim::wish::Wish;
 use conclave_sim::{run, scenario, twins};
 use indicatif::{ProgressBar, ProgressStyle};
 use std::path::PathBuf;

@@ -5,7 +5,7 @@
 
 use super::is_reliable;
 use crate::check::{Check, Fact, Roles};
-use crate::node::disk::JournalDisk;
+use crate::disk::JournalDisk;
 use conclave_engines::tendermint::message::{PRECOMMIT, PREVOTE};
 use conclave_engines::tendermint::record::{self, Lock};
 use conclave_protocol::statements::certificate::Statement;

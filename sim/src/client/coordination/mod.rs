@@ -9,9 +9,6 @@ mod reads;
 mod tokens;
 mod watchers;
 
-pub(crate) use tokens::ClaimCall;
-pub(crate) use watchers::HEARTBEAT_MS;
-
 use self::invent::Inventor;
 use self::probes::Probes;
 use self::reads::{Purpose, Reads};
@@ -23,8 +20,9 @@ use crate::adversary::splicer::Splices;
 use crate::check::Roles;
 use crate::check::store::{Broken, Reference};
 use crate::fabric::Fabric;
+use crate::fabric::claim_call::ClaimCall;
 use crate::keys;
-use crate::plan::coordination::CoordinationPlan;
+use crate::random::Random;
 use conclave_client_core::client_core;
 use conclave_client_core::client_session::Completion;
 use conclave_client_core::watch::{Action, StreamId};
@@ -45,6 +43,26 @@ const TTL_S: u64 = 2;
 
 /// The time until a client looks again whether it can go on, microseconds.
 const RETRY: u64 = 10_000;
+
+/// Everything that a seed decides about coordination.
+#[derive(Clone, Debug)]
+pub struct CoordinationPlan {
+    /// The steps of each client before the faults end.
+    pub steps: u64,
+    /// The longest time between two steps, microseconds.
+    pub pause: u64,
+    /// Whether clients take leases and locks.
+    pub leases: bool,
+    /// Whether they compact.
+    pub compacts: bool,
+    /// Until this time every second frame that a client sends about a feed is lost, as at a replica whose queue is
+    /// full; microseconds.
+    pub lossy_until: u64,
+    /// Whether links and disks work, and no attacker disturbs agreement.
+    pub is_calm: bool,
+    /// The clients' source of random numbers.
+    pub random: Random,
+}
 
 /// A request that the client's session has to order.
 pub(crate) struct Order {

@@ -3,9 +3,10 @@
 use crate::adversary::splicer::Splices;
 use crate::check::store::{Broken, TOKENS};
 use crate::fabric::Fabric;
+use crate::fabric::claim_call::ClaimCall;
 use crate::keys;
 use conclave_protocol::kv::call::{Call, Op, Range, Revision, Txn};
-use conclave_protocol::lock::{Claim, Fence, TokenFile};
+use conclave_protocol::lock::{Fence, TokenFile};
 use conclave_protocol::membership::Genesis;
 use conclave_protocol::receipt::Receipt;
 
@@ -14,18 +15,6 @@ pub(super) const LOCK: (&[u8], &[u8]) = (b"k/lock", b"k/lock/");
 
 /// The spliced calls that follow each claim.
 const FALSE_CLAIMS: usize = 2;
-
-/// A call of a claim that ran.
-#[derive(Clone)]
-pub(crate) struct ClaimCall {
-    pub client: u16,
-    pub claim: Claim,
-    /// Whether it put the claim's key.
-    pub puts: bool,
-    /// The revision of the store after it.
-    pub revision: Revision,
-    pub receipt: Receipt,
-}
 
 /// The first call of the lock's present holder.
 pub(super) fn holder(fabric: &Fabric) -> Option<Box<ClaimCall>> {

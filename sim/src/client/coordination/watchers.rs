@@ -15,9 +15,6 @@ use conclave_protocol::types::ReplicaId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The heartbeat of feeds, milliseconds. It is shorter than a node's, as the timeouts are.
-pub(crate) const HEARTBEAT_MS: u64 = 100;
-
 /// One client's watches.
 pub(super) struct Watchers {
     client: u16,

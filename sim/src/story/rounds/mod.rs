@@ -15,7 +15,7 @@ use super::{StoryEntry, Tell, ask};
 use crate::fabric::losses::Lost::{
     self, Certificate, Decided, Polka, Precommit, Prevote, Proposal,
 };
-use crate::plan::Fault;
+use crate::fault::Fault;
 use conclave_engines::tendermint::message::{PRECOMMIT, PREVOTE};
 
 /// A story that takes these steps.

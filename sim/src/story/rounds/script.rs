@@ -1,9 +1,9 @@
 //! The steps of which the stories of Tendermint consist, and the story that takes them one after the other.
 
-use super::stage::{Role, Stage};
+use super::stage::{Course, Role, Stage};
 use crate::fabric::losses::{Losses, Lost};
+use crate::fault::Fault;
 use crate::node::Node;
-use crate::plan::Fault;
 use crate::story::{Next, Story, ask};
 use conclave_engines::tendermint::Tendermint;
 
@@ -34,25 +34,6 @@ pub(super) enum Step {
     Demand(&'static str, &'static str, Condition),
     /// Unless the condition holds now, the property is broken as the text says.
     Require(&'static str, &'static str, Condition),
-}
-
-/// The state of a story that its conditions may look at. Times in milliseconds.
-#[derive(Default)]
-pub(super) struct Course {
-    /// The height that the story is about.
-    pub(super) height: u64,
-    /// The replica that proposes in its round 0.
-    pub(super) proposer: u16,
-    /// The epoch in which that height was chosen.
-    pub(super) epoch: u64,
-    /// The writes to each journal until then.
-    pub(super) writes: Vec<u64>,
-    /// The rounds that had failed at each replica until then.
-    pub(super) failed: Vec<u64>,
-    /// How long the last wait took.
-    pub(super) waited_ms: u64,
-    /// Since when no request has waited at any replica, and the highest decided height at that time.
-    pub(super) idle: Option<(u64, u64)>,
 }
 
 /// A story that is being told.

@@ -1,6 +1,5 @@
 //! A cluster of four replicas as the steps of a story see it.
 
-use super::script::Course;
 use crate::fabric::End;
 use crate::node::Node;
 use crate::story::is_sound;
@@ -21,6 +20,25 @@ pub(super) enum Role {
 
 impl Role {
     pub(super) const ALL: &[Self] = &[Self::A, Self::B, Self::C, Self::D];
+}
+
+/// The state of a story that its conditions may look at. Times in milliseconds.
+#[derive(Default)]
+pub(super) struct Course {
+    /// The height that the story is about.
+    pub(super) height: u64,
+    /// The replica that proposes in its round 0.
+    pub(super) proposer: u16,
+    /// The epoch in which that height was chosen.
+    pub(super) epoch: u64,
+    /// The writes to each journal until then.
+    pub(super) writes: Vec<u64>,
+    /// The rounds that had failed at each replica until then.
+    pub(super) failed: Vec<u64>,
+    /// How long the last wait took.
+    pub(super) waited_ms: u64,
+    /// Since when no request has waited at any replica, and the highest decided height at that time.
+    pub(super) idle: Option<(u64, u64)>,
 }
 
 /// The replicas, and the course of the story so far.

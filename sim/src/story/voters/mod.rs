@@ -18,8 +18,8 @@ pub(super) use takeovers::{
 
 use super::figure_8::{cut, leader};
 use super::{Next, Story, ask};
+use crate::fault::Fault;
 use crate::node::Node;
-use crate::plan::Fault;
 use crate::random::Random;
 use conclave_engines::raft::family::Family;
 use conclave_protocol::roster::Roster;

@@ -1,10 +1,10 @@
 //! Learners and new keys that only some voters know.
 
 use super::{Cast, Ending, MOMENT, Scene, Stage, part, story, withhold};
-use crate::operators::{Whom, Wish};
-use crate::plan::Fault;
+use crate::fault::Fault;
 use crate::story::figure_8::crash;
 use crate::story::{StoryEntry, Tell, ask};
+use crate::wish::{Whom, Wish};
 use conclave_protocol::engine_status::ReplicaRole;
 
 /// Only one follower gets a learner's promotion, and the leader dies. That follower needs the vote of the learner, which

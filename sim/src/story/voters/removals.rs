@@ -1,10 +1,10 @@
 //! Voters that leave while another one fails.
 
 use super::{Ending, MOMENT, Scene, story, withhold};
-use crate::operators::{Whom, Wish};
-use crate::plan::Fault;
+use crate::fault::Fault;
 use crate::story::figure_8::crash;
 use crate::story::{StoryEntry, Tell};
+use crate::wish::{Whom, Wish};
 
 /// One of four voters is removed, and only that voter hears of it before another one dies. If it had the entry, it would
 /// neither stand for election nor vote for a shorter log.

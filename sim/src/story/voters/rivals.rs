@@ -1,9 +1,9 @@
 //! Changes that meet a second leader.
 
 use super::{Ending, MOMENT, Scene, part, story, withhold};
-use crate::operators::{Whom, Wish};
-use crate::plan::Fault;
+use crate::fault::Fault;
 use crate::story::{StoryEntry, Tell};
+use crate::wish::{Whom, Wish};
 use conclave_protocol::engine_status::ReplicaRole;
 
 /// Nobody gets a leader's promotion of a learner, and the next leader overwrites it. That one hears the learner only when

@@ -2,11 +2,11 @@
 
 use super::newcomers::withhold_promotion;
 use super::{Cast, Ending, LONGEST, MOMENT, Scene, Stage, part, story};
+use crate::fault::Fault;
 use crate::node::Node;
-use crate::operators::Wish;
-use crate::plan::Fault;
 use crate::story::figure_8::{crash, cut};
 use crate::story::{Next, StoryEntry, Tell, ask};
+use crate::wish::Wish;
 use conclave_engines::raft::family::Family;
 use conclave_protocol::engine_status::ReplicaRole;
 use conclave_protocol::protocols::Relative;

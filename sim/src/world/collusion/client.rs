@@ -2,9 +2,9 @@
 
 use super::VICTIM;
 use super::guarantee::{Guarantee, KEY};
-use crate::client::coordination::HEARTBEAT_MS;
 use crate::fabric::Frame;
 use crate::keys;
+use crate::node::feeds::HEARTBEAT_MS;
 use crate::random::Random;
 use conclave_client_core::client_core::{
     CallTime, Callers, ClientCore, CoreConfig, Effect, Order, Proven,

@@ -1,18 +1,10 @@
 //! Snapshots that operators save, and restore when a ledger is lost.
 
-use crate::check::Fact;
-use crate::engine::Simulated;
-use crate::fabric::Fabric;
-use crate::node::Node;
-use crate::node::disk::LedgerDisk;
+use crate::disk::LedgerDisk;
 use crate::random::Random;
-use conclave_consensus::host::restoring;
-use conclave_crypto::digest::Digest;
 use conclave_ledger::ledger::{LedgerHandle, StateAt};
-use conclave_ledger::snapshot_file::{self, SnapshotWriter};
+use conclave_ledger::snapshot_file::SnapshotWriter;
 use conclave_protocol::transfer_target::TransferTarget;
-use conclave_protocol::types::ReplicaId;
-use std::sync::Arc;
 
 /// Runs of a thousand in which a lost ledger is restored from a snapshot.
 const PERMILLE: u64 = 300;
@@ -23,7 +15,7 @@ struct Saved(LedgerHandle<LedgerDisk>, TransferTarget, StateAt);
 
 /// The snapshots of a run. They have a generator of their own, so that they change no run in which none is restored.
 pub(crate) struct Backups {
-    random: Random,
+    pub(crate) random: Random,
     /// Whether the operators of this run restore lost ledgers.
     are_used: bool,
     newest: Option<Saved>,
@@ -62,45 +54,11 @@ impl Backups {
     }
 
     /// The bytes of some snapshot, if there is one to restore. A ledger may have dropped the block that goes into them.
-    fn take(&mut self, is_asked: bool) -> Option<Vec<u8>> {
+    pub(crate) fn take(&mut self, is_asked: bool) -> Option<Vec<u8>> {
         let is_newest = is_asked || self.are_used && self.random.chance(500);
         let Saved(ledger, target, state) =
             if is_newest { &self.newest } else { &self.older }.clone()?;
         let chunks: Result<Vec<_>, _> = SnapshotWriter::new(ledger, target, state).ok()?.collect();
         Some(chunks.ok()?.concat())
-    }
-}
-
-impl<E: Simulated> Node<E> {
-    /// Does what `snapshot restore` does for a replica that has just lost its ledger, if its operator uses snapshots or
-    /// a story asks for it.
-    pub(crate) fn restore_snapshot(&mut self, fabric: &mut Fabric, is_asked: bool) {
-        let Some(bytes) = fabric.backups.take(is_asked) else { return };
-        let (genesis, id, now) = (Arc::clone(&fabric.genesis), ReplicaId(self.id), fabric.now);
-        let journal = self.journal.read(0).ok();
-        if restoring::check_journal(E::PROTOCOL, &genesis, id, journal.as_deref()).is_err() {
-            return;
-        }
-        // The draft knows of no write to the journal.
-        let draft = Arc::new(LedgerDisk::new(Arc::default()));
-        let secret = Digest::from_bytes(fabric.backups.random.bytes());
-        let (summary, tip) =
-            match snapshot_file::restore(&bytes[..], &genesis, None, &secret, &draft) {
-                Ok(restored) => restored,
-                Err(error) => {
-                    return fabric.checks.report("recovery", format!("a snapshot {error}"), now);
-                }
-            };
-        let has_journal = journal.is_some();
-        let fits =
-            |records| restoring::check_start(E::PROTOCOL, &genesis, id, records, tip).is_ok();
-        if summary.version > self.home.consented() || !journal.is_none_or(fits) {
-            return;
-        }
-        self.ledger = Arc::new(draft.beside(Arc::clone(&self.durable)));
-        self.must_keep_journal = has_journal;
-        fabric.saw(&Fact::Installed { replica: self.id, target: &summary.target });
-        let height = summary.target.height();
-        fabric.trace.line(now, format_args!("r{id} restored the snapshot of {height}"));
     }
 }

@@ -1,8 +1,8 @@
 //! The properties of a pruned ledger. They are read from the disk, since no fact of a run shows what it lacks.
 
+use super::Node;
 use crate::engine::Simulated;
 use crate::fabric::Fabric;
-use crate::node::Node;
 use conclave_ledger::executor::Replay;
 use conclave_ledger::kv::KeyValueStore;
 use conclave_ledger::ledger::{self, execute_again, verify};

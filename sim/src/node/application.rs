@@ -1,50 +1,15 @@
 //! The replicas of a run with an application: their programs, their disks, and their rows at the end.
 
-use super::model::{Block, ROWS};
-use super::{ApplicationRun, PREFIX};
+use super::Node;
+use crate::application::{ApplicationRun, PREFIX, ROWS};
 use crate::engine::Simulated;
 use crate::fabric::Fabric;
-use crate::node::Node;
-use conclave_application::Applications;
 use conclave_ledger::storage::TableReader as _;
 use conclave_protocol::kv::{Row, prefix_end};
 use conclave_protocol::table::Table;
 
 /// Turns of a thousand in which a disk is made to fail at the application's next read.
 const READ_FAULTS_PERMILLE: u64 = 15;
-
-impl Fabric {
-    /// All versions of the run's application.
-    pub(crate) fn applications(&self) -> Applications {
-        self.application.as_ref().map(|run| run.workload.versions.clone()).unwrap_or_default()
-    }
-
-    /// The versions in the program of a replica.
-    pub(crate) fn program(&self, replica: u16) -> Applications {
-        let all = self.applications();
-        let mut codes = all.codes().to_vec();
-        if let Some(modules) =
-            self.application.as_ref().and_then(|run| run.workload.modules.as_ref())
-        {
-            codes[0] = modules.decoy;
-        }
-        if let Some(run) = self.application.as_ref().filter(|run| run.outdated == Some(replica)) {
-            codes.pop();
-            codes.extend(run.other_build);
-        }
-        Applications::new(codes, |number| number + 1)
-    }
-
-    /// Shows a block of this replica to the application's model.
-    pub(crate) fn model_executes(&mut self, replica: u16, block: Block<'_>) {
-        if let Some(run) = &mut self.application
-            && self.checks.roles().is_sound(replica)
-            && let Err((property, what)) = run.model.execute(block, &self.genesis)
-        {
-            self.checks.report(property, format!("block {}: {what}", block.0.height), self.now);
-        }
-    }
-}
 
 impl ApplicationRun {
     /// Now and then makes a disk fail at the next read of the application.
