@@ -4,7 +4,7 @@ use crate::error::{ArchiveError, Cause};
 use crate::layout::folder_start;
 use crate::reading::Archive;
 use crate::segment::ProvenSegment;
-use conclave_ledger::ledger::StoredBlock;
+use conclave_ledger::blocks::StoredBlock;
 use conclave_ledger::past::{Changed, changes_in};
 use conclave_protocol::kv::call::KeyRange;
 use conclave_protocol::membership::Genesis;

@@ -7,7 +7,7 @@
 use crate::error::{ArchiveError, Cause};
 use crate::layout::{self, FORMAT, folder_end, with_checksum, without_checksum};
 use conclave_crypto::Digest;
-use conclave_ledger::ledger::{BLOCK_BYTES_MAX, StoredBlock};
+use conclave_ledger::blocks::{BLOCK_BYTES_MAX, StoredBlock};
 use conclave_protocol::anchors::{Anchor, INTERVAL};
 use conclave_protocol::epoch_chain::EpochChain;
 use conclave_protocol::governance::EventPrefixes;

@@ -3,7 +3,7 @@
 use crate::error::{ArchiveError, Cause};
 use crate::reading::{Archive, Listed};
 use crate::segment::ProvenSegment;
-use conclave_ledger::ledger::StoredBlock;
+use conclave_ledger::blocks::StoredBlock;
 use conclave_protocol::message::{BlockHeader, CheckpointCertificate, EpochEnd};
 use conclave_protocol::types::Sequence;
 

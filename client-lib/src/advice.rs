@@ -1,9 +1,9 @@
 //! Asks the replicas about an application: its deployments, the forms of its inputs, and why one is malformed.
 
 use conclave_application::{Forms, Input};
-use conclave_protocol::applications::{Advice, Failure, Inquiry, Kind};
+use conclave_protocol::applications::{Advice, DeployRun, Failure, Inquiry, Kind};
 use conclave_protocol::frames::read_wire::Consistency;
-use conclave_protocol::governance::{DeployRun, Operation, Reply};
+use conclave_protocol::governance::{Operation, Reply};
 use conclave_protocol::version::ClusterVersion;
 use std::time::Instant;
 

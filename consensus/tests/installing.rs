@@ -4,12 +4,12 @@ use conclave_consensus::host::{LedgerHost, LedgerOutput, LedgerTask, TransferTas
 use conclave_consensus::server::browse_server::BrowseServer;
 use conclave_consensus::server::reads::Reads;
 use conclave_crypto::signature::Signed;
+use conclave_ledger::blocks::{self, StateAt};
 use conclave_ledger::executor::{Executor, Replay};
 use conclave_ledger::fixture::{
     Ledger, block, open, open_session, run_with_checkpoint, state, submit,
 };
 use conclave_ledger::kv::KeyValueStore;
-use conclave_ledger::ledger::{self, StateAt};
 use conclave_ledger::memory_storage::MemoryStorage;
 use conclave_ledger::state_sync::{StateSync, SyncAction, TransferMessage, serve};
 use conclave_ledger::storage::{Durability, Storage, TableReader, WriteBatch};
@@ -339,12 +339,12 @@ fn a_wrong_block_below_an_installed_state_counts_as_unproven_until_filling_repla
         reply != Reply::Attest(Vec::new())
     };
     while let Some(height) = mine.missing().unwrap() {
-        assert!(!is_right() && ledger::lowest(&*storage).unwrap() > Sequence(6));
+        assert!(!is_right() && blocks::lowest(&*storage).unwrap() > Sequence(6));
         assert!(attests(12) && !attests(6));
         mine.fill(&theirs.block(height).unwrap().unwrap()).unwrap();
     }
     assert!(is_right() && attests(6));
-    assert_eq!(ledger::lowest(&*storage).unwrap(), Sequence(1));
+    assert_eq!(blocks::lowest(&*storage).unwrap(), Sequence(1));
 }
 
 #[test]

@@ -6,7 +6,7 @@ use crate::segment::{
     BLOCKS_BYTES, Content, Proof, ROWS_MAX, SIGNERS_MAX, anchor_names, signers, top_above,
 };
 use conclave_crypto::Digest;
-use conclave_ledger::ledger::{LedgerHandle, StateAt, StoredBlock};
+use conclave_ledger::blocks::{LedgerHandle, StateAt, StoredBlock};
 use conclave_ledger::storage::Storage;
 use conclave_protocol::epoch_chain::EpochChain;
 use conclave_protocol::message::BlockHeader;

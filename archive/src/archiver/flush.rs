@@ -1,7 +1,7 @@
 //! Archives the last writes before a replica stops cleanly.
 
 use super::Replica;
-use conclave_ledger::ledger::StoredBlock;
+use conclave_ledger::blocks::StoredBlock;
 use conclave_ledger::storage::Storage;
 use conclave_protocol::types::Sequence;
 use std::sync::atomic::Ordering::Relaxed;

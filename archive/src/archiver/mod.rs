@@ -18,7 +18,7 @@ use crate::segment::ProvenSegment;
 use crate::store::{Access, Store};
 use conclave_config::archive::Location;
 use conclave_crypto::Digest;
-use conclave_ledger::ledger::LedgerHandle;
+use conclave_ledger::blocks::LedgerHandle;
 use conclave_ledger::prune_gate::PruneGate;
 use conclave_ledger::storage::Storage;
 use conclave_protocol::frames::client_wire::ArchiveStatus;

@@ -9,7 +9,7 @@ use crate::error::{ArchiveError, Cause};
 use crate::layout::{self, with_checksum};
 use crate::reading::Listed;
 use crate::segment::ProvenSegment;
-use conclave_ledger::ledger::StateAt;
+use conclave_ledger::blocks::StateAt;
 use conclave_ledger::storage::Storage;
 use conclave_protocol::message::BlockHeader;
 use conclave_protocol::transfer_target::TransferTarget;

@@ -2,9 +2,9 @@
 
 use conclave_application::Forms;
 use conclave_config::home::samples_file::SamplesFile;
-use conclave_protocol::applications::{Advice, Inquiry};
+use conclave_protocol::applications::{Advice, Deployments, Inquiry};
 use conclave_protocol::frames::read_wire::Consistency;
-use conclave_protocol::governance::{Deployments, Operation, Reply};
+use conclave_protocol::governance::{Operation, Reply};
 use conclave_protocol::types::Sequence;
 use std::collections::BTreeSet;
 use std::sync::Arc;

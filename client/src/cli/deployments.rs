@@ -6,7 +6,7 @@ use conclave_client_lib::Client;
 use conclave_client_lib::secret_fields::Declaration;
 use conclave_client_lib::text::{printable, shown};
 use conclave_config::ExitCode;
-use conclave_protocol::governance::{DeployRun, Deployment};
+use conclave_protocol::applications::{DeployRun, Deployment};
 use serde_json::{Value, json};
 
 use super::common::{Common, closing};

@@ -1,6 +1,7 @@
 //! A state machine that stands in for applications, which the sequencer's cluster of version 1 cannot deploy.
 
-use conclave_ledger::kv::{Budget, KeyValueStore};
+use conclave_ledger::budget::Budget;
+use conclave_ledger::kv::KeyValueStore;
 use conclave_ledger::state_machine::{Context, StateMachine, StateView};
 use conclave_protocol::applications::{Answer, Failure, Request};
 use conclave_protocol::table::StorageError;

@@ -7,8 +7,8 @@
 
 mod gaps;
 
-use crate::changelog::Recording;
 use crate::history::Replaced;
+use crate::recording::Recording;
 use crate::state_machine::StateView;
 use crate::storage::{Storage, TableReader, Visitor, WriteBatch};
 use conclave_protocol::kv::after;

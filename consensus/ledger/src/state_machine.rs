@@ -4,8 +4,8 @@
 //! and the same bytes on every replica, refusals included. It reads and writes through a
 //! [`StateView`], so that a block becomes visible as a whole.
 
-use crate::changelog::Recording;
-use crate::kv::Budget;
+use crate::budget::Budget;
+use crate::recording::Recording;
 use crate::storage::TableReader;
 use conclave_protocol::membership::{ClientEntry, Limits};
 use conclave_protocol::table::{StorageError, Table};

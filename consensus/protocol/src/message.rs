@@ -4,7 +4,6 @@
 //! decides; a [`BlockHeader`] is the result of executing a batch; an [`Attestation`] is one replica's statement that it
 //! executed that block, and f+1 of them are a proof.
 
-use crate::epoch_ends::EpochEnds;
 use crate::membership::{Limits, Member, Membership};
 use crate::types::{Epoch, ReplicaId, Sequence, Timestamp};
 use crate::version::Switch;
@@ -329,30 +328,6 @@ pub struct NextEpoch {
     pub membership: Membership,
     /// The batch of that block: it carries the change and no requests.
     pub batch: Arc<Batch>,
-}
-
-/// The state of the ledger from which an engine starts.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LedgerTip {
-    /// The last executed height.
-    pub height: Sequence,
-    /// Its header's hash; the cluster id at height 0.
-    pub header: Digest,
-    /// The engine's proof that this height was decided. Empty at height 0, and where the state was transferred and
-    /// signatures certify it.
-    pub proof: Vec<u8>,
-    /// Members, epoch and first primary in force after it.
-    pub membership: Membership,
-    /// The epoch's base: 0, or the last block of the epoch before.
-    pub base: Sequence,
-    /// The newest stable checkpoint at or below the tip.
-    pub stable: Option<CheckpointCertificate>,
-    /// The newest checkpoint that this ledger executed and synced. This replica's own CHECKPOINT is for it.
-    pub checkpoint: Option<Checkpoint>,
-    /// The change that took effect at the tip, when the tip ends an epoch whose end is not yet stable.
-    pub pending_epoch: Option<NextEpoch>,
-    /// The ends of earlier epochs.
-    pub epoch_ends: EpochEnds,
 }
 
 /// One answered request of a block.

@@ -32,7 +32,7 @@ pub fn row_key(prefix: &[u8], rest: &[u8]) -> Vec<u8> {
     [prefix, rest].concat()
 }
 
-/// The key of the row in [`Table::Registry`](super::table::Table::Registry) that lists each [`DeployRun`](crate::governance::DeployRun) of this application.
+/// The key of the row in [`Table::Registry`](super::table::Table::Registry) that lists each [`DeployRun`](crate::applications::DeployRun) of this application.
 #[must_use]
 pub fn deployed_key(application: &str) -> Vec<u8> {
     row_key(DEPLOYED, application.as_bytes())

@@ -3,7 +3,7 @@
 
 use super::LedgerTask;
 use conclave_engines::engine::Engine;
-use conclave_ledger::ledger::{BatchSupplier, CheckpointJob, LedgerHandle};
+use conclave_ledger::blocks::{BatchSupplier, CheckpointJob, LedgerHandle};
 use conclave_ledger::storage::Storage;
 use conclave_protocol::evidence::Evidence;
 use conclave_protocol::table::StorageError;

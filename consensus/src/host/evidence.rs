@@ -6,7 +6,7 @@
 //! faulty replica cannot fill the disk.
 
 use conclave_crypto::digest::Digest;
-use conclave_ledger::ledger::LedgerHandle;
+use conclave_ledger::blocks::LedgerHandle;
 use conclave_ledger::storage::{Durability, Storage, WriteBatch};
 use conclave_protocol::epoch_chain::{ChainError, EpochChain, EpochLink};
 use conclave_protocol::evidence::{Accusation, EVIDENCE_BYTES_MAX, Evidence, EvidenceFile};

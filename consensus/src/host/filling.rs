@@ -6,7 +6,7 @@
 //! or installed no blocks are asked for, since the new state changes which blocks are missing.
 
 use conclave_crypto::mistake;
-use conclave_ledger::ledger::{LedgerHandle, StoredBlock};
+use conclave_ledger::blocks::{LedgerHandle, StoredBlock};
 use conclave_ledger::state_sync::{OlderAnswer, OlderBlocks, TransferMessage};
 use conclave_ledger::storage::Storage;
 use conclave_protocol::decision::Committed;

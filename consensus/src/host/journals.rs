@@ -8,9 +8,8 @@ use conclave_engines::pbft::Pbft;
 use conclave_engines::raft::Raft;
 use conclave_engines::tendermint::Tendermint;
 use conclave_engines::tendermint::message::verify_polka;
-use conclave_protocol::decision::Committed;
+use conclave_protocol::decision::{Committed, LedgerTip};
 use conclave_protocol::membership::Membership;
-use conclave_protocol::message::LedgerTip;
 use conclave_protocol::protocols::EngineKind;
 use conclave_protocol::statements::prepared::verify_prepared_certificate;
 

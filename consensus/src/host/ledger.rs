@@ -2,6 +2,7 @@
 
 use super::independence::{self, Independence};
 use super::leases::{LeaseNews, LeaseTimers};
+use super::ledger_task::LedgerTask;
 use super::pages::{self, Paging};
 use super::{Offence, ReplicaEvent, TransferTask};
 use crate::server::read_parts::Part;
@@ -11,14 +12,13 @@ use conclave_crypto::signature::Signed;
 use conclave_crypto::{mistake, reached};
 use conclave_engines::engine::Input;
 use conclave_engines::request_verifier::RequestVerifier;
+use conclave_ledger::blocks::{CheckpointJob, FillError, Lookup, StateAt, StoredBlock};
 use conclave_ledger::executor::{Executed, Executor};
-use conclave_ledger::ledger::{CheckpointJob, FillError, Lookup, StateAt, StoredBlock};
 use conclave_ledger::own_snapshot::OwnSnapshot;
 use conclave_ledger::staging::FetchNumber;
 use conclave_ledger::state_machine::StateMachine;
 use conclave_ledger::storage::Storage;
 use conclave_protocol::decision::{Checkpointed, Committed};
-use conclave_protocol::dispute::Dispute;
 use conclave_protocol::frames::read_batch::ReadBatch;
 use conclave_protocol::frames::read_wire::Consistency;
 use conclave_protocol::message::{CheckpointCertificate, EpochEnd, SignedRequest};
@@ -33,40 +33,6 @@ use std::sync::Arc;
 
 /// An organization's turn ends after a question whose queries of applications used this much fuel.
 const TURN_FUEL: u64 = 100_000;
-
-/// A task for the ledger's owner, which handles its tasks in the order in which they were given.
-#[derive(Debug)]
-pub enum LedgerTask {
-    /// Execute the next block.
-    Commit(Box<Committed>),
-    /// A read that is not ordered may run once the ledger has reached this height; `None` if this replica cannot answer
-    /// it.
-    ReadFrom(ReadToken, Option<Sequence>),
-    /// Store the certificate of a stable checkpoint, synced.
-    Stable(Box<CheckpointCertificate>),
-    /// A checkpoint is durable; with it comes the state at the checkpoint, if that can be served to other replicas.
-    Checkpointed(Box<Checkpointed>, Option<StateAt>),
-    /// Stop executing: this ledger differs from a certified state.
-    Diverged(Box<CheckpointCertificate>),
-    /// Stop executing and fetch a certified state of this height or above it.
-    Fetch(Sequence),
-    /// No peer serves a certified state: go on executing, unless this ledger has diverged.
-    Unserved(FetchNumber),
-    /// The certified state is staged: install it.
-    Install(Box<TransferTarget>, FetchNumber),
-    /// Store blocks below a transferred state, the highest first.
-    Fill(Vec<StoredBlock>),
-    /// Store the proven ends of earlier epochs.
-    EpochEnds(Vec<EpochEnd>),
-    /// Store the operator's consent to a version, synced.
-    Consent(Box<Signed<Consent>>),
-    /// Delete the blocks below this height.
-    Prune(Sequence),
-    /// Advance the timers of leases to this monotonic time, milliseconds.
-    Tick(u64),
-    /// Store a dispute about this ledger, synced.
-    Disputed(Box<Dispute>),
-}
 
 /// News of the ledger for the replica.
 #[derive(Debug)]

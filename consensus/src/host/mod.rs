@@ -27,6 +27,7 @@ mod ingress;
 pub mod journals;
 mod leases;
 mod ledger;
+mod ledger_task;
 mod notices;
 mod pages;
 mod pruning;
@@ -45,9 +46,8 @@ pub use feeds::{FeedHost, FeedLinks, RecentChanges, feed_request};
 pub use filling::CertificateCheck;
 pub use ingress::{IngressHost, IngressOutput, queue_full};
 pub use leases::LeaseNews;
-pub use ledger::{
-    LedgerHost, LedgerNews, LedgerOutput, LedgerTask, ReadOutput, ReadPermission, Recorded,
-};
+pub use ledger::{LedgerHost, LedgerNews, LedgerOutput, ReadOutput, ReadPermission, Recorded};
+pub use ledger_task::LedgerTask;
 pub use notices::Notices;
 pub use pages::{PagesServed, Paging, Scan};
 pub use pruning::SnapshotOutcome;

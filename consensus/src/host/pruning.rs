@@ -12,7 +12,7 @@
 mod tests;
 
 use conclave_crypto::{mistake, reached, simulation};
-use conclave_ledger::ledger::{self, LedgerHandle, StateAt};
+use conclave_ledger::blocks::{self, LedgerHandle, StateAt};
 use conclave_ledger::own_snapshot::OwnSnapshot;
 use conclave_ledger::own_snapshot::saving::{Saving, SavingStep};
 use conclave_ledger::prune_gate::PruneGate;
@@ -160,7 +160,7 @@ impl<S: Storage> Pruner<S> {
 
     /// Moves the floor if it can move. Otherwise begins a snapshot if one is due.
     fn look(&mut self, served: Served<'_>, now_ms: u64) -> Result<Option<Pruning>, StorageError> {
-        let (own, lowest) = (OwnSnapshot::of(&*self.storage)?, ledger::lowest(&*self.storage)?);
+        let (own, lowest) = (OwnSnapshot::of(&*self.storage)?, blocks::lowest(&*self.storage)?);
         let (newest, state) = served.newest;
         if self.is_filling_all(served)? {
             self.has_given_way |= own.is_some() && self.lacks_space(0).is_some();

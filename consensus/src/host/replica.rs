@@ -9,7 +9,7 @@ use conclave_engines::durability_gate::{DurabilityGate, JournalWrite, WriteNumbe
 use conclave_engines::engine::{Effect, Engine, Input, Reject, To};
 use conclave_engines::links::Links;
 use conclave_engines::lost_journals::{EchoOrder, EchoRefusal, EchoState};
-use conclave_ledger::ledger::LedgerHandle;
+use conclave_ledger::blocks::LedgerHandle;
 use conclave_ledger::storage::Storage;
 use conclave_protocol::candidacy::TransferRefusal;
 use conclave_protocol::engine_status::Suspicion;

@@ -12,7 +12,7 @@ use super::filling::{CertificateCheck, Filled, Filling};
 use super::pruning::{Pruner, Pruning, Served, SnapshotOutcome, state_bytes};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::reached;
-use conclave_ledger::ledger::{LedgerHandle, StateAt};
+use conclave_ledger::blocks::{LedgerHandle, StateAt};
 use conclave_ledger::prune_gate::PruneGate;
 use conclave_ledger::staging::FetchNumber;
 use conclave_ledger::state_sync::proven_epochs::ProvenEpochs;

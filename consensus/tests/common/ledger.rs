@@ -2,11 +2,11 @@
 
 use super::governance;
 use conclave_crypto::digest::{Digest, digest};
-use conclave_protocol::decision::{Checkpointed, Committed};
+use conclave_protocol::decision::{Checkpointed, Committed, LedgerTip};
 use conclave_protocol::epoch_ends::EpochEnds;
 use conclave_protocol::membership::{Genesis, Membership};
 use conclave_protocol::message::{
-    BlockHeader, Change, Checkpoint, CheckpointCertificate, EpochEnd, LedgerTip, NextEpoch,
+    BlockHeader, Change, Checkpoint, CheckpointCertificate, EpochEnd, NextEpoch,
 };
 use conclave_protocol::quorum::Faults;
 use conclave_protocol::roster::Roster;

@@ -6,8 +6,8 @@ use conclave_engines::engine::{Effect, Engine, JournalKey, Record};
 use conclave_engines::pbft::Pbft;
 use conclave_engines::raft::{Raft, RaftConfig};
 use conclave_engines::tendermint::Tendermint;
+use conclave_protocol::decision::LedgerTip;
 use conclave_protocol::membership::Genesis;
-use conclave_protocol::message::LedgerTip;
 use conclave_protocol::types::{ReplicaId, Timestamp};
 use std::sync::Arc;
 

@@ -4,12 +4,12 @@ use super::*;
 use conclave_application::{Application, Applications, Caller, Refused, State, fuel};
 use conclave_consensus::host::{LedgerHost, LedgerNews, LedgerOutput, LedgerTask};
 use conclave_consensus::server::read_parts::Part;
-use conclave_ledger::leases::Record;
+use conclave_ledger::kv::lease_records::Record;
 use conclave_ledger::storage::{Durability, Storage, TableReader, WriteBatch};
-use conclave_protocol::applications::{self, Answer, Failure, Kind, Version};
+use conclave_protocol::applications::{self, Answer, Deploy, Failure, Kind, Version};
 use conclave_protocol::fixture::{ADMIN, READER, WRITER};
 use conclave_protocol::frames::read_batch::ReadBatch;
-use conclave_protocol::governance::{Closing, Deploy};
+use conclave_protocol::governance::Closing;
 use conclave_protocol::key_changes::{KeyChange, changes};
 use conclave_protocol::kv::call::{
     self, Call, Delete, KeyRange, LeaseCall, LeaseId, Put, PutLease,

@@ -2,7 +2,7 @@
 
 use super::*;
 use conclave_ledger::fixture::leasing::ended;
-use conclave_ledger::leases::Record;
+use conclave_ledger::kv::lease_records::Record;
 use conclave_protocol::fixture::ADMIN;
 use conclave_protocol::kv::call::{Call, LeaseCall, LeaseId};
 use conclave_protocol::kv::lease_vote::Vote;

@@ -2,8 +2,9 @@
 
 use super::*;
 use conclave_ledger::storage::TableReader as _;
+use conclave_protocol::applications::Deploy;
 use conclave_protocol::fixture::ADMIN;
-use conclave_protocol::governance::{Deploy, RecoveryPart};
+use conclave_protocol::governance::RecoveryPart;
 use conclave_protocol::key_changes::{KeyChange, changes};
 use conclave_protocol::kv::Row;
 use conclave_protocol::table::Table;

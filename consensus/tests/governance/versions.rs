@@ -1,8 +1,9 @@
 //! The switch, and the revisions that version 2 corrects.
 
 use super::{Consortium, genesis, limit, open};
+use conclave_ledger::blocks::{CONSENTED_FORMAT, META_FORMAT};
 use conclave_ledger::fixture::{answer, outcomes};
-use conclave_ledger::ledger::{CONSENTED_FORMAT, META_FORMAT, read};
+use conclave_ledger::rows::read;
 use conclave_protocol::fixture::ADMIN;
 use conclave_protocol::governance::Operation;
 use conclave_protocol::kv::{self, Answer, KeyValue, OperationResult, Transaction};

@@ -30,7 +30,7 @@ use conclave_consensus::host::{
 };
 use conclave_crypto::cpu_time::Purpose;
 use conclave_engines::engine::{Engine, Input, To};
-use conclave_ledger::ledger::LedgerHandle;
+use conclave_ledger::blocks::LedgerHandle;
 use conclave_protocol::engine_status::{EngineStatus, ReplicaRole, Suspicion};
 use conclave_protocol::types::{ReplicaId, Sequence};
 use std::collections::BTreeSet;

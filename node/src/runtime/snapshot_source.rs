@@ -3,7 +3,7 @@
 //! The rows are read by whichever thread asks for the next chunk.
 
 use crate::storage::RocksStorage;
-use conclave_ledger::ledger::LedgerHandle;
+use conclave_ledger::blocks::LedgerHandle;
 use conclave_ledger::snapshot_file::SnapshotWriter;
 use conclave_protocol::table::StorageError;
 use conclave_protocol::types::Sequence;

@@ -9,7 +9,7 @@ use super::Shared;
 use crate::storage::RocksStorage;
 use crate::transport::{ClientEndpointHandle, ConnectionId};
 use bytes::Bytes;
-use conclave_ledger::ledger::LedgerHandle;
+use conclave_ledger::blocks::LedgerHandle;
 use conclave_protocol::frames::client_wire::NodeFrame;
 use conclave_protocol::frames::epoch_wire::{EPOCH_ENDS_MAX, ends_frame};
 use conclave_protocol::table::StorageError;

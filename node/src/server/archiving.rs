@@ -7,7 +7,7 @@ use crate::storage::{Kind, RocksStorage};
 use conclave_archive::{Access, Archiver, Flush, Schedule};
 use conclave_config::archive::{CREDENTIALS_FILE_NAME, Location};
 use conclave_config::home::node_config::NodeConfig;
-use conclave_ledger::ledger::LedgerHandle;
+use conclave_ledger::blocks::LedgerHandle;
 use conclave_ledger::prune_gate::PruneGate;
 use std::sync::Arc;
 

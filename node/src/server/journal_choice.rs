@@ -19,7 +19,7 @@ use conclave_crypto::digest::Digest;
 use conclave_engines::byzantine;
 use conclave_engines::durability_gate::{JournalWrite, WriteNumber};
 use conclave_engines::engine::{Engine, JournalKey};
-use conclave_ledger::ledger::LedgerHandle;
+use conclave_ledger::blocks::LedgerHandle;
 use conclave_protocol::table::StorageError;
 use std::collections::BTreeSet;
 use std::sync::Arc;

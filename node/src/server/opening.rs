@@ -5,9 +5,9 @@ use crate::http;
 use crate::machine::Machine;
 use crate::storage::{Kind, OpenError, RocksStorage};
 use crate::transport::Port;
+use conclave_ledger::blocks;
 use conclave_ledger::executor::Executor;
-use conclave_ledger::ledger;
-use conclave_protocol::message::LedgerTip;
+use conclave_protocol::decision::LedgerTip;
 use conclave_protocol::types::Sequence;
 use std::net::TcpListener;
 
@@ -71,7 +71,7 @@ fn check_chain(storage: &RocksStorage, tip: &LedgerTip) -> Result<(), NodeError>
     let synced = tip.checkpoint.as_ref().map_or(Sequence(0), |checkpoint| checkpoint.height);
     let (mut height, mut hash) = (tip.height, tip.header);
     while height > synced {
-        let header = ledger::header(storage, height)?.filter(|header| header.hash() == hash);
+        let header = blocks::header(storage, height)?.filter(|header| header.hash() == hash);
         let Some(header) = header else {
             let (kind, path) = (Kind::Ledger.name(), storage.path().to_owned());
             let end = tip.height;

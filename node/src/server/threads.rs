@@ -31,8 +31,8 @@ use crate::transport::{
 use conclave_archive::Flush;
 use conclave_consensus::host::ReplicaEvent;
 use conclave_engines::engine::{DecodeContext, Effect, Engine};
+use conclave_ledger::blocks::LedgerHandle;
 use conclave_ledger::executor::Executor;
-use conclave_ledger::ledger::LedgerHandle;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 

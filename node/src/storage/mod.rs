@@ -91,10 +91,10 @@ pub const FORMAT: u32 = 1;
 
 /// The format of both instances once their operator has consented to cluster version 2. Only the number differs: it makes
 /// earlier releases refuse data in which they would take a switch for damage.
-pub const CONSENTED_FORMAT: u32 = conclave_ledger::ledger::CONSENTED_FORMAT;
+pub const CONSENTED_FORMAT: u32 = conclave_ledger::blocks::CONSENTED_FORMAT;
 
 /// The format of both instances once their operator has consented to the newest cluster version.
-pub const NEWEST_FORMAT: u32 = conclave_ledger::ledger::NEWEST_FORMAT;
+pub const NEWEST_FORMAT: u32 = conclave_ledger::blocks::NEWEST_FORMAT;
 
 /// The column family of an instance's own facts.
 const FACTS: &str = rocksdb::DEFAULT_COLUMN_FAMILY_NAME;
@@ -365,7 +365,7 @@ impl RocksStorage {
     /// # Errors
     /// When the storage fails.
     pub fn raise_format_for(&self, version: ClusterVersion) -> Result<(), StorageError> {
-        let format = conclave_ledger::ledger::format_of(version).to_be_bytes();
+        let format = conclave_ledger::blocks::format_of(version).to_be_bytes();
         let found = self.db.get(FACT_FORMAT).map_err(|e| self.failed("read", &e))?;
         if found.is_some_and(|found| found[..] >= format[..]) {
             return Ok(());

@@ -5,8 +5,8 @@ use super::module::Modules;
 use super::{PREFIX, Workload};
 use crate::random::Random;
 use conclave_crypto::digest::Digest;
-use conclave_protocol::applications::{Kind, Request};
-use conclave_protocol::governance::{Deploy, Motion, extended};
+use conclave_protocol::applications::{Deploy, Kind, Request};
+use conclave_protocol::governance::{Motion, extended};
 use std::collections::VecDeque;
 
 /// The operators' plans for an application, each after a pause in microseconds.

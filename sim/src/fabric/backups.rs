@@ -2,7 +2,7 @@
 
 use crate::disk::LedgerDisk;
 use crate::random::Random;
-use conclave_ledger::ledger::{LedgerHandle, StateAt};
+use conclave_ledger::blocks::{LedgerHandle, StateAt};
 use conclave_ledger::snapshot_file::SnapshotWriter;
 use conclave_protocol::transfer_target::TransferTarget;
 

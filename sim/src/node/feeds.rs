@@ -8,7 +8,7 @@ use crate::fabric::Fabric;
 use conclave_consensus::host::{
     FeedHost, FeedLinks, PagesServed, Paging, RecentChanges, feed_request,
 };
-use conclave_ledger::ledger::LedgerHandle;
+use conclave_ledger::blocks::LedgerHandle;
 use conclave_protocol::frames::feed_wire::Report;
 use conclave_protocol::frames::page_wire::{PageBatch, PageReply};
 use conclave_protocol::outcome::Found;

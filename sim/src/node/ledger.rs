@@ -12,9 +12,9 @@ use conclave_consensus::host::{
 };
 use conclave_consensus::server::reads::Read;
 use conclave_engines::engine::{Input, To};
+use conclave_ledger::blocks::StoredBlock;
 use conclave_ledger::executor::{Executed, Executor};
 use conclave_ledger::kv::KeyValueStore;
-use conclave_ledger::ledger::StoredBlock;
 use conclave_ledger::registry::Registry;
 use conclave_protocol::epoch_chain::EpochChain;
 use conclave_protocol::frames::client_wire::NodeFrame;

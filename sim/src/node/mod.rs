@@ -43,9 +43,9 @@ use conclave_engines::engine::{DecodeContext, Effect, Input, JournalKey, Record}
 use conclave_engines::pbft::Pbft;
 use conclave_engines::raft::family::Family;
 use conclave_engines::raft::message::Position;
+use conclave_ledger::blocks::LedgerHandle;
 use conclave_ledger::executor::Executor;
 use conclave_ledger::kv::KeyValueStore;
-use conclave_ledger::ledger::LedgerHandle;
 use conclave_protocol::engine_status::EngineStatus;
 use conclave_protocol::evidence::Accusation;
 use conclave_protocol::message::SignedRequest;

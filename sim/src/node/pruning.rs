@@ -3,12 +3,13 @@
 use super::Node;
 use crate::engine::Simulated;
 use crate::fabric::Fabric;
+use conclave_ledger::blocks;
 use conclave_ledger::executor::Replay;
 use conclave_ledger::kv::KeyValueStore;
-use conclave_ledger::ledger::{self, execute_again, verify};
 use conclave_ledger::memory_storage::MemoryStorage;
 use conclave_ledger::own_snapshot::OwnSnapshot;
 use conclave_ledger::storage::TableReader as _;
+use conclave_ledger::verification::{execute_again, verify};
 use conclave_protocol::table::{StorageError, Table};
 use conclave_protocol::types::Sequence;
 
@@ -64,7 +65,7 @@ impl<E: Simulated> Node<E> {
         self.check_floor(fabric)?;
         let (disk, genesis) = (&*self.ledger, &fabric.genesis);
         let is_sound = fabric.checks.roles().is_sound(self.id) && !self.flipped;
-        if ledger::floor(disk)? == Sequence(1) || !is_sound {
+        if blocks::floor(disk)? == Sequence(1) || !is_sound {
             return Ok(());
         }
         let commits = |members: &_, committed: &_| {

@@ -10,7 +10,7 @@ use crate::keys;
 use conclave_consensus::host::{
     LedgerTask, Offence, TransferHost, TransferNote, TransferOutput, TransferTask,
 };
-use conclave_ledger::ledger::LedgerHandle;
+use conclave_ledger::blocks::LedgerHandle;
 use conclave_ledger::state_sync::TransferMessage;
 use conclave_protocol::table::StorageError;
 use conclave_protocol::types::ReplicaId;

@@ -6,8 +6,8 @@ use crate::application::{Item, Proposal};
 use crate::engine::Simulated;
 use crate::keys;
 use conclave_crypto::keys::SecretKey;
-use conclave_protocol::applications::Build;
-use conclave_protocol::governance::{Deploy, Motion, Operation, extended};
+use conclave_protocol::applications::{Build, Deploy};
+use conclave_protocol::governance::{Motion, Operation, extended};
 use conclave_protocol::join::Join;
 use conclave_protocol::membership::Role;
 

@@ -6,8 +6,8 @@
 use super::draw::{Draw, Drawn};
 use crate::application::PREFIX;
 use conclave_application::Input;
-use conclave_protocol::applications::{Build, Inquiry, Kind, Request};
-use conclave_protocol::governance::{Deploy, Motion, Operation, SETUP_BYTES_MAX, extended};
+use conclave_protocol::applications::{Build, Deploy, Inquiry, Kind, Request};
+use conclave_protocol::governance::{Motion, Operation, SETUP_BYTES_MAX, extended};
 
 /// The name and the prefix of the application that is never deployed.
 const OTHER: (&str, &str) = ("other", "b/r/");

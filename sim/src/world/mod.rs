@@ -50,7 +50,7 @@ use crate::plan::Unequal;
 use crate::trace::Trace;
 use conclave_crypto::simulation;
 use conclave_engines::pbft::Pbft;
-use conclave_ledger::ledger;
+use conclave_ledger::blocks;
 use conclave_ledger::storage::Storage;
 use conclave_protocol::membership::{Genesis, Limits};
 use conclave_protocol::table::Table;
@@ -817,7 +817,7 @@ impl<E: Simulated> World<E> {
             let header = |height| {
                 process.reader.header(height).expect("memory can be read").map(|it| it.hash())
             };
-            let lowest = ledger::lowest(&*node.ledger).expect("memory can be read");
+            let lowest = blocks::lowest(&*node.ledger).expect("memory can be read");
             self.fabric.saw(&Fact::Final { replica, height, lowest, header: &header });
             let digest = rows(&*node.ledger);
             self.fabric.saw(&Fact::Rows { replica, height, digest });

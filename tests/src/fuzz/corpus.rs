@@ -8,8 +8,9 @@ use conclave_crypto::signature::{Signable, Signature, Signed};
 use conclave_engines::byzantine::EngineConfig;
 use conclave_engines::byzantine::message::{Decided, Report};
 use conclave_engines::pbft::message::{Message, OwnVotes, PrePrepare};
-use conclave_ledger::ledger::StoredBlock;
+use conclave_ledger::blocks::StoredBlock;
 use conclave_protocol::bundle::Salts;
+use conclave_protocol::decision::LedgerTip;
 use conclave_protocol::epoch_ends::EpochEnds;
 use conclave_protocol::evidence::{Evidence, EvidenceFile};
 use conclave_protocol::frames::browse_wire::{Entry, PageEnd, Query, Reply};
@@ -18,7 +19,7 @@ use conclave_protocol::kv::{Answer, OperationResult, Transaction};
 use conclave_protocol::membership::{ClientEntry, Genesis, Limits, Member, Membership, Role};
 use conclave_protocol::message::{
     Attestation, Batch, BlockHeader, BlockReplies, BlockResult, Change, Checkpoint,
-    CheckpointCertificate, CheckpointVote, LedgerTip, Rejoin, Request, RequestBody, ResultEntry,
+    CheckpointCertificate, CheckpointVote, Rejoin, Request, RequestBody, ResultEntry,
     SignedRequest, result_leaf,
 };
 use conclave_protocol::outcome::{Outcome, Refusal};

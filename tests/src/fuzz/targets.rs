@@ -12,7 +12,7 @@ use conclave_engines::engine::{DecodeContext, Effect, Engine, Input, JournalKey,
 use conclave_engines::pbft::message::Message;
 use conclave_engines::pbft::{Pbft, Progress};
 use conclave_engines::request_verifier::RequestVerifier;
-use conclave_ledger::ledger::StoredBlock;
+use conclave_ledger::blocks::StoredBlock;
 use conclave_ledger::state_sync::{TransferMessage, TransferRequest};
 use conclave_protocol::evidence::EvidenceFile;
 use conclave_protocol::frames::client_wire::{ClientFrame, NodeFrame};

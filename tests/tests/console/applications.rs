@@ -2,7 +2,8 @@
 
 use conclave_client::Client;
 use conclave_config::home::client_config::ClientHome;
-use conclave_protocol::governance::{Deploy, Motion, Operation, Reply};
+use conclave_protocol::applications::Deploy;
+use conclave_protocol::governance::{Motion, Operation, Reply};
 use conclave_tests::browser::Browser;
 use conclave_tests::cluster::{Cluster, Setup};
 use conclave_tests::page::Page;

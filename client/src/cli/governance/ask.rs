@@ -3,9 +3,10 @@
 use conclave_client_lib::text::shown;
 use conclave_client_lib::{Client, ClientError, GovernError, Governed};
 use conclave_config::ExitCode;
+use conclave_protocol::applications::Deployments;
 use conclave_protocol::frames::read_wire::Consistency;
 use conclave_protocol::governance::extended::Proposals;
-use conclave_protocol::governance::{ClientRow, Denial, Deployments, Operation, Overview, Reply};
+use conclave_protocol::governance::{ClientRow, Denial, Operation, Overview, Reply};
 use conclave_protocol::version::ClusterVersion;
 
 use super::any_proposal::AnyProposal;

@@ -1,8 +1,9 @@
 //! Checks for likely mistakes in a motion. Execution cannot make them, because it cannot know what the owners meant.
 
 use conclave_config::ExitCode;
+use conclave_protocol::applications::Deploy;
 use conclave_protocol::evidence::{EvidenceFile, Proven};
-use conclave_protocol::governance::{Deploy, Motion, Overview, Seating};
+use conclave_protocol::governance::{Motion, Overview, Seating};
 use conclave_protocol::membership::{Genesis, Member};
 use conclave_protocol::types::ReplicaId;
 use conclave_protocol::version::ClusterVersion;

@@ -2,9 +2,9 @@
 
 use conclave_client_lib::Client;
 use conclave_config::ExitCode;
-use conclave_protocol::applications::{Advice, Failure as Reason, Inquiry};
+use conclave_protocol::applications::{Advice, Deploy, Failure as Reason, Inquiry};
 use conclave_protocol::governance::extended::{self, ListedMotion};
-use conclave_protocol::governance::{Deploy, EventPrefixes, Motion, Overview};
+use conclave_protocol::governance::{EventPrefixes, Motion, Overview};
 use conclave_protocol::version::ClusterVersion;
 use std::collections::BTreeMap;
 

@@ -5,8 +5,8 @@ use conclave_client_lib::internal::ReplicaStatus;
 use conclave_client_lib::text::printable;
 use conclave_config::ExitCode;
 use conclave_crypto::digest::Digest;
-use conclave_protocol::applications::{Build, Version};
-use conclave_protocol::governance::{Deploy, Motion, Overview};
+use conclave_protocol::applications::{Build, Deploy, Version};
+use conclave_protocol::governance::{Motion, Overview};
 use conclave_protocol::types::ReplicaId;
 use conclave_protocol::version::ClusterVersion;
 

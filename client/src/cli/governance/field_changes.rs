@@ -4,8 +4,8 @@ use conclave_application::Forms;
 use conclave_client_lib::Client;
 use conclave_client_lib::secret_fields::Declaration;
 use conclave_module::Module;
-use conclave_protocol::applications::{Advice, Inquiry};
-use conclave_protocol::governance::{Deploy, Overview};
+use conclave_protocol::applications::{Advice, Deploy, Inquiry};
+use conclave_protocol::governance::Overview;
 
 use crate::cli::output::Failure;
 

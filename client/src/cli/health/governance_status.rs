@@ -316,9 +316,10 @@ mod tests {
     use crate::cli::health::findings::tests::{details, healthy};
     use conclave_crypto::digest::Digest;
     use conclave_crypto::keys::SecretKey;
+    use conclave_protocol::applications::Deploy;
     use conclave_protocol::configuration::Configuration;
     use conclave_protocol::governance::{
-        Deploy, Governance, Motion, Ownership, Pending, Step, WaitingOwner,
+        Governance, Motion, Ownership, Pending, Step, WaitingOwner,
     };
     use conclave_protocol::quorum::Faults;
     use conclave_protocol::types::{Epoch, Timestamp};

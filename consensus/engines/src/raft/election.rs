@@ -4,10 +4,9 @@
 //! (pre-vote, thesis §9.6), and nobody votes while it hears a leader (thesis §4.2.3). So neither a
 //! replica that was cut off nor one whose log is behind deposes a leader that works.
 
-use super::leading::Leadership;
 use super::message::{Message, Position};
 use super::rules::{asks_before_it_stands, election_timeout_of};
-use super::{Raft, record};
+use super::{Raft, Role, record};
 use crate::engine::To;
 use conclave_crypto::mistake;
 use conclave_protocol::response_time::timeout_at_distance_ms;
@@ -20,27 +19,6 @@ use std::collections::BTreeSet;
 const TERMS_IN_VAIN: u32 = 1;
 /// The election timeout doubles at most this often.
 const DOUBLINGS_MAX: u32 = 4;
-
-/// The role of a replica in its term.
-pub(super) enum Role {
-    /// Takes entries from a leader, or waits for one.
-    Follower,
-    /// Asks who would vote for it.
-    PreCandidate(BTreeSet<ReplicaId>),
-    /// Asks for votes.
-    Candidate {
-        /// The replicas that voted for it, itself included.
-        votes: BTreeSet<ReplicaId>,
-        /// The other candidates of this term, which voted for themselves.
-        rivals: BTreeSet<ReplicaId>,
-        /// Whether the previous leader asked for this election.
-        transfer: bool,
-    },
-    /// Collects promises and a log, as the candidate of a [relative](super::family) does.
-    Claimant,
-    /// Replicates its log.
-    Leader(Box<Leadership>),
-}
 
 /// The settings in which Raft's [relatives](super::family) differ from it.
 #[derive(Clone, Copy)]

@@ -7,8 +7,7 @@ use super::record::{self, ReplicaList, TermAndVote};
 use super::recovery::{Journal, RecoverError, position_of};
 use crate::engine::JournalKey;
 use crate::journaled::{Journaled, JournaledBatch, Standing};
-use conclave_protocol::decision::Committed;
-use conclave_protocol::message::LedgerTip;
+use conclave_protocol::decision::{Committed, LedgerTip};
 use conclave_protocol::types::View;
 use conclave_protocol::wire;
 

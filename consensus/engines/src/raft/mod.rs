@@ -77,7 +77,7 @@ mod transfer;
 
 use self::checkpoint::Checkpoints;
 use self::consenting::Consenting;
-use self::election::{Manner, Random, Role};
+use self::election::{Manner, Random};
 use self::epochs::Epochs;
 use self::fetching::Fetching;
 use self::following::Following;
@@ -109,6 +109,7 @@ use conclave_protocol::roster::{Roster, Stage};
 use conclave_protocol::types::{ClientId, Epoch, ReplicaId, Sequence, SessionId, Term, Timestamp};
 use conclave_protocol::version::Consent;
 use conclave_protocol::wire;
+use leading::Leadership;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
@@ -211,6 +212,27 @@ pub struct Raft {
     /// All batches handed to the ledger are durable once this many records are.
     delivered_written: u64,
     out: Vec<Effect<Message>>,
+}
+
+/// The role of a replica in its term.
+enum Role {
+    /// Takes entries from a leader, or waits for one.
+    Follower,
+    /// Asks who would vote for it.
+    PreCandidate(BTreeSet<ReplicaId>),
+    /// Asks for votes.
+    Candidate {
+        /// The replicas that voted for it, itself included.
+        votes: BTreeSet<ReplicaId>,
+        /// The other candidates of this term, which voted for themselves.
+        rivals: BTreeSet<ReplicaId>,
+        /// Whether the previous leader asked for this election.
+        transfer: bool,
+    },
+    /// Collects promises and a log, as the candidate of a [relative](self::family) does.
+    Claimant,
+    /// Replicates its log.
+    Leader(Box<Leadership>),
 }
 
 impl Raft {

@@ -2,7 +2,7 @@
 
 use super::checkpoint::Checkpoints;
 use super::consenting::Consenting;
-use super::election::{Manner, Random, Role};
+use super::election::{Manner, Random};
 use super::epochs::Epochs;
 use super::fetching::Fetching;
 use super::following::Following;
@@ -11,7 +11,7 @@ use super::message::{Entry, Message, Position};
 use super::peers::Peers;
 use super::proposing::{CHECKPOINTS_BEHIND_MAX, KEPT_BYTES_MAX};
 use super::record::{self, Initial, ReplicaList, TermAndVote};
-use super::{Raft, RaftConfig};
+use super::{Raft, RaftConfig, Role};
 use crate::checkpoint_lag::CheckpointLag;
 use crate::early_checkpoints::Marks;
 use crate::engine::{Effect, JournalKey, Record};
@@ -19,8 +19,8 @@ use crate::request_verifier::RequestVerifier;
 use crate::requests::RequestQueue;
 use crate::state_transfer_policy::StateTransferPolicy;
 use conclave_protocol::configuration::Configuration;
+use conclave_protocol::decision::LedgerTip;
 use conclave_protocol::membership::Genesis;
-use conclave_protocol::message::LedgerTip;
 use conclave_protocol::roster::Roster;
 use conclave_protocol::types::{ReplicaId, Sequence, Timestamp};
 use conclave_protocol::wire;

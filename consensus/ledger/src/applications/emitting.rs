@@ -1,7 +1,7 @@
 //! Writes the [events](conclave_protocol::applications::EventRecord) that a module has emitted.
 
 use crate::kv::Writer;
-use crate::ledger::parse;
+use crate::rows::parse;
 use conclave_application::host::Emitted;
 use conclave_protocol::applications::{EventHead, EventId, EventRecord, Write, id_after};
 use conclave_protocol::kv::Row;

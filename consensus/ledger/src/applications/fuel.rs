@@ -8,7 +8,7 @@
 //! |-----------------------------|-------------------------------------------|
 //! | `d`, an organization's name | a height, and its debt after that block   |
 
-use crate::ledger::parse;
+use crate::rows::parse;
 use crate::state_machine::StateView;
 use conclave_application::fuel::CALL_MAX;
 use conclave_crypto::mistake;

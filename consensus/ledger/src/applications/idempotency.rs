@@ -9,7 +9,7 @@
 //! | `j`                   | the numbers of the oldest entry of the queue, and of the next  |
 //! | `j`, a number (BE)    | an entry of the queue: the time of a call, and its key's id    |
 
-use crate::ledger::parse;
+use crate::rows::parse;
 use crate::state_machine::StateView;
 use crate::storage::TableReader;
 use conclave_crypto::digest::{Digest, digest};

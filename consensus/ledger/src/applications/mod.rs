@@ -1,7 +1,7 @@
 //! Users' own applications, as a replica runs them.
 //!
 //! An application is a WebAssembly module or native code, behind the interface of `conclave_application`. A proposal gives
-//! it a prefix of the store and puts one of its versions into force ([`Deployments`](conclave_protocol::governance::Deployments)). From then on only
+//! it a prefix of the store and puts one of its versions into force ([`Deployments`](conclave_protocol::applications::Deployments)). From then on only
 //! that code writes there: `guard` refuses every other request that would.
 //!
 //! A client's [`Request`](conclave_protocol::applications::Request) is a call or a query. `running` executes it on the rows under the prefix, and writes the
@@ -23,4 +23,4 @@ pub use fuel::{DEBT_MAX, ORGANIZATION_FUEL_MAX, REPAID_PER_BLOCK};
 pub(crate) use guard::refusal_of_trespass;
 pub use idempotency::IDEMPOTENCY_MS;
 pub(crate) use idempotency::KeyedCall;
-pub(crate) use running::{Program, Site, caller, interpreter_failed};
+pub(crate) use running::{Program, Site, caller};

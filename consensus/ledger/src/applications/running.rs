@@ -3,6 +3,7 @@
 use super::emitting::{self, Origin};
 use super::{Activity, Running};
 use crate::kv::Writer;
+use crate::registry::interpreter_failed;
 use crate::state_machine::StateView;
 use crate::storage::TableReader;
 use conclave_application::host::{Code, Environment, Function, Invocation, Report, Rows, Visitor};
@@ -261,14 +262,5 @@ fn is_applied(reply: &Result<String, Failure>) -> bool {
         Ok(_) => true,
         Err(Failure::Panicked) => mistake!("panicked-call-keeps-writes"),
         Err(_) => mistake!("refused-call-keeps-writes"),
-    }
-}
-
-/// Stops the replica as a failed disk does, since its peers may execute what it cannot.
-pub(crate) fn interpreter_failed(application: &str, error: &dyn std::error::Error) -> StorageError {
-    StorageError {
-        operation: "execution",
-        location: format!("the module of {application}"),
-        reason: error.to_string(),
     }
 }

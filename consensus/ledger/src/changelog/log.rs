@@ -1,7 +1,8 @@
 //! Appending blocks to the changelog, and dropping the oldest.
 
-use super::{BlockChanges, Header, Recording, Size, changes_key, find_header, replaced_key};
-use crate::kv::Revisions;
+use super::{BlockChanges, Header, Size, changes_key, find_header, replaced_key};
+use crate::recording::Recording;
+use crate::revisions::Revisions;
 use crate::storage::{Durability, Storage, WriteBatch};
 use conclave_crypto::mistake;
 use conclave_protocol::kv::call::Revision;

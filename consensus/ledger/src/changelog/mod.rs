@@ -1,7 +1,7 @@
 //! The changelog: this replica's record of the recent changes of keys, from which it serves watches and reads of past
 //! revisions.
 //!
-//! Execution gathers a block's changes in a [`Recording`]. The `Log` adds them to the block's own write batch, and
+//! Execution gathers a block's changes in a [`Recording`](crate::recording::Recording). The `Log` adds them to the block's own write batch, and
 //! drops old ones. Readers get a block's [`BlockChanges`] from the executor, or from the storage by [`next`].
 //!
 //! The changelog is local. No root covers it, a replica that installs a state has none below that state, and execution
@@ -11,7 +11,7 @@
 //!
 //! | key                                    | value                                                           |
 //! |----------------------------------------|-----------------------------------------------------------------|
-//! | its last revision (8, big endian), 0   | a `Header`, then each [`Change`] in order; both in wire         |
+//! | its last revision (8, big endian), 0   | a `Header`, then each [`Change`](crate::recording::Change) in order; both in wire         |
 //! | its last revision (8, big endian), 1   | the rows of the store that it replaced, one after the other     |
 //!
 //! A change refers to its value in the block's batch, so that only a replaced value is stored once more. The block that
@@ -19,16 +19,13 @@
 
 mod log;
 mod reading;
-mod recording;
 #[cfg(test)]
 mod tests;
 
 pub(crate) use log::Log;
 pub use reading::{BlockChanges, ReadError, next, oldest};
-pub use recording::{Change, Recording};
-pub(crate) use recording::{Previous, Value, Written};
 
-use crate::ledger;
+use crate::rows::damaged;
 use crate::storage::TableReader;
 use conclave_protocol::kv::call::Revision;
 use conclave_protocol::table::{StorageError, Table};
@@ -96,7 +93,7 @@ fn find_header(
 /// Decodes the value with which these bytes begin, and moves past it.
 fn take<T: DeserializeOwned>(bytes: &mut &[u8]) -> Result<T, StorageError> {
     let (value, rest) = wire::decode_first(bytes, usize::MAX)
-        .map_err(|error| ledger::damaged(Table::Changelog, b"", &error.to_string()))?;
+        .map_err(|error| damaged(Table::Changelog, b"", &error.to_string()))?;
     *bytes = rest;
     Ok(value)
 }

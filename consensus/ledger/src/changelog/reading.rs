@@ -1,9 +1,10 @@
 //! Reading the changelog, from a snapshot or from a storage that is being written.
 
-use super::recording::{Change, Previous, Span, Value, Written};
 use super::{Header, find, find_header, replaced_key, take};
-use crate::kv::Revisions;
-use crate::ledger::{self, height_key};
+use crate::blocks::height_key;
+use crate::recording::{Change, Previous, Span, Value, Written};
+use crate::revisions::Revisions;
+use crate::rows::damaged;
 use crate::storage::TableReader;
 use conclave_protocol::kv::Row;
 use conclave_protocol::kv::call::{Entry, Event, Revision};
@@ -198,7 +199,7 @@ impl BlockChanges {
     fn part<'a>(&self, span: Span, bytes: &'a [u8]) -> Result<&'a [u8], StorageError> {
         span.of(bytes).ok_or_else(|| {
             let key = self.last().0.to_be_bytes();
-            ledger::damaged(Table::Changelog, &key, "a change refers to bytes that are not there")
+            damaged(Table::Changelog, &key, "a change refers to bytes that are not there")
         })
     }
 }

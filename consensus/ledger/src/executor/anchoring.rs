@@ -1,7 +1,7 @@
 //! Writes the [anchors](conclave_protocol::anchors) of new blocks, and of the old ones that an owner submits.
 
 use super::Executor;
-use crate::ledger::parse;
+use crate::rows::parse;
 use crate::state_machine::{StateMachine, StateView};
 use crate::storage::Storage;
 use conclave_crypto::mistake;

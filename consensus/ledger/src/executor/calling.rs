@@ -3,9 +3,12 @@
 
 use super::Executor;
 use crate::applications::refusal_of_trespass;
+use crate::budget::BlockBudget;
+use crate::calls::execute_call;
 use crate::changelog::BlockChanges;
-use crate::kv::{BlockBudget, CallContext, Revisions, execute_call};
+use crate::kv::CallContext;
 use crate::overlay::BlockView;
+use crate::revisions::Revisions;
 use crate::state_machine::{Context, StateMachine};
 use crate::storage::{Storage, WriteBatch};
 use conclave_protocol::kv::call::Call;

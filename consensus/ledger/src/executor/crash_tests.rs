@@ -90,7 +90,7 @@ fn after_a_crash_at_any_write_the_same_blocks_lead_to_the_same_ledger() {
     let reference = Arc::new(MemoryStorage::new());
     drive(&reference, false).unwrap();
     let expected = ledger(&reference);
-    let verified = crate::ledger::verify(&*reference, &genesis(), &|_, _| Ok(())).unwrap();
+    let verified = crate::verification::verify(&*reference, &genesis(), &|_, _| Ok(())).unwrap();
     assert_eq!((verified.ok(), verified.blocks_checked), (true, HEIGHTS), "{verified:?}");
     let mut crashes = 0;
     for (write, late) in (0..reference.writes()).flat_map(|write| [(write, false), (write, true)]) {

@@ -1,17 +1,18 @@
 //! The last vote for a deployment or a configuration, which runs the application's code.
 
 use super::Executor;
-use crate::applications::{Program, interpreter_failed};
+use crate::applications::Program;
 use crate::overlay::BlockView;
+use crate::registry::interpreter_failed;
 use crate::state_machine::StateMachine;
 use crate::storage::{Storage, TableReader};
 use conclave_application::host::{Function, Invocation};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::{mistake, reached};
 use conclave_module::{LoadError, Module};
-use conclave_protocol::applications::{Answer, Failure, Version};
+use conclave_protocol::applications::{Answer, Deploy, Failure, Version};
 use conclave_protocol::governance::extended::Motion;
-use conclave_protocol::governance::{Deploy, Operation, Reply};
+use conclave_protocol::governance::{Operation, Reply};
 use conclave_protocol::table::StorageError;
 use conclave_protocol::types::{ClientId, RequestPosition, Timestamp};
 

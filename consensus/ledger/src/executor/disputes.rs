@@ -1,7 +1,7 @@
 //! Keeps the [dispute](conclave_protocol::dispute) about this ledger, and ends it.
 
 use super::Executor;
-use crate::ledger::META_DISPUTED;
+use crate::blocks::META_DISPUTED;
 use crate::state_machine::StateMachine;
 use crate::storage::{Durability, Storage, WriteBatch};
 use conclave_crypto::{mistake, reached};

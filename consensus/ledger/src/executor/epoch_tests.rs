@@ -4,6 +4,7 @@ use super::*;
 use crate::fixture::*;
 use crate::memory_storage::MemoryStorage;
 use crate::storage::TableReader as _;
+use crate::verification::verify;
 use conclave_protocol::fixture::{ADMIN, genesis};
 use conclave_protocol::kv::Transaction;
 use conclave_protocol::message::{Batch, Change};
@@ -145,7 +146,7 @@ fn execution_continues_on_an_installed_state_and_older_blocks_are_filled_in() {
         [Outcome::Duplicate { height: Sequence(3), index: 0 }],
         "the sessions came with the state"
     );
-    let verified = ledger::verify(&*storage, &genesis(), &|_, _| Ok(())).unwrap();
+    let verified = verify(&*storage, &genesis(), &|_, _| Ok(())).unwrap();
     assert_eq!(verified.certified_first, Some(Sequence(8)));
     assert_eq!((verified.first, verified.blocks_checked), (Sequence(8), 2));
     assert!(verified.ok(), "{verified:?}");
@@ -162,7 +163,7 @@ fn execution_continues_on_an_installed_state_and_older_blocks_are_filled_in() {
     }
     assert_eq!(filled, [8, 7, 6, 5, 4, 3], "2 and 1 were there before");
     assert_eq!(storage.unsynced(), 0, "a complete ledger is on the disk");
-    let verified = ledger::verify(&*storage, &genesis(), &|_, _| Ok(())).unwrap();
+    let verified = verify(&*storage, &genesis(), &|_, _| Ok(())).unwrap();
     assert_eq!((verified.first, verified.blocks_checked), (Sequence(1), 9));
     assert!(verified.ok(), "{verified:?}");
 }
@@ -221,7 +222,7 @@ fn a_diverged_ledger_sets_its_blocks_aside_and_executes_nothing_until_installed(
     assert_eq!(executor.diverged(), None);
     assert_eq!(state(&storage), state(&source));
     run(&mut executor, block(9, 9, Vec::new()));
-    let verified = ledger::verify(&*storage, &genesis(), &|_, _| Ok(())).unwrap();
+    let verified = verify(&*storage, &genesis(), &|_, _| Ok(())).unwrap();
     assert!(verified.ok(), "{verified:?}");
 }
 
@@ -248,7 +249,7 @@ fn updating_the_trie_to_the_tip_does_not_change_the_next_checkpoint() {
     let (plain, mut executor) = served(6);
     let (storage, mut folded) = served(6);
     folded.update_trie_to_tip().unwrap();
-    let verified = ledger::verify(&*storage, &genesis(), &|_, _| Ok(())).unwrap();
+    let verified = verify(&*storage, &genesis(), &|_, _| Ok(())).unwrap();
     assert!(verified.ok(), "{verified:?}");
     for height in 7..=8 {
         let delete =

@@ -2,7 +2,8 @@
 //! also keeps its own states at checkpoints, to serve them to other replicas.
 
 use super::Executor;
-use crate::ledger::{META_CHECKPOINT, META_TRIE_AHEAD, StateAt, read};
+use crate::blocks::{META_CHECKPOINT, META_TRIE_AHEAD, StateAt};
+use crate::rows::read;
 use crate::staging::FetchNumber;
 use crate::state_machine::StateMachine;
 use crate::storage::{Snapshot, Storage};

@@ -1,8 +1,9 @@
 //! The executor's part in versions and governance: consents, changes, and requests with the tag of governance.
 
 use super::{Executor, anchoring, store_motions};
-use crate::ledger::{META_CONSENT, META_FORMAT, format_of, read};
+use crate::blocks::{META_CONSENT, META_FORMAT, format_of};
 use crate::overlay::BlockView;
+use crate::rows::read;
 use crate::state_machine::StateMachine;
 use crate::storage::{Durability, Storage, WriteBatch};
 use conclave_crypto::mistake;

@@ -1,8 +1,9 @@
 //! The executor's part in leases: it counts replicas' votes, and tells their timers what a block did.
 
 use super::Executor;
-use crate::kv::BlockBudget;
-use crate::leases::{Electorate, Record};
+use crate::budget::BlockBudget;
+use crate::kv::lease_records::Record;
+use crate::leases::Electorate;
 use crate::overlay::BlockView;
 use crate::state_machine::StateMachine;
 use crate::storage::Storage;

@@ -45,15 +45,16 @@ mod store_motions;
 mod tests;
 
 use crate::applications::{Activity, BlockFuel};
-use crate::changelog::{BlockChanges, Log};
-use crate::kv::BlockBudgets;
-use crate::leases::Record;
-use crate::ledger::{
+use crate::blocks::{
     self, CheckpointJob, LedgerHandle, Lookup, META_CHECKPOINT, META_EPOCH, META_PENDING, META_TIP,
-    PendingCheckpoint, TipRecord, TrieLock, dirty_key, height_key, pending_key, read, results_key,
+    PendingCheckpoint, TipRecord, TrieLock, dirty_key, height_key, pending_key, results_key,
 };
+use crate::budget::BlockBudgets;
+use crate::changelog::{BlockChanges, Log};
+use crate::kv::lease_records::Record;
 use crate::overlay::{BlockView, Overlay};
 use crate::registry::Registry;
+use crate::rows::{parse, read};
 use crate::sessions::{Admission, SessionTable};
 use crate::state_machine::{Context, Finished, StateMachine};
 use crate::state_trie::DirtyLeaf;
@@ -68,13 +69,13 @@ use conclave_crypto::{mistake, reached};
 use conclave_protocol::applications::Version;
 use conclave_protocol::authorize::{self, Sender};
 use conclave_protocol::configuration::Configuration;
-use conclave_protocol::decision::{Committed, HONOURED_AFTER_MS};
+use conclave_protocol::decision::{Committed, HONOURED_AFTER_MS, LedgerTip};
 use conclave_protocol::epoch_ends::EpochEnds;
 use conclave_protocol::kv::limits::BLOCK_ANSWER_BYTES_MAX;
 use conclave_protocol::membership::Membership;
 use conclave_protocol::message::{
-    Batch, BlockHeader, BlockReplies, BlockResult, Checkpoint, CheckpointCertificate, LedgerTip,
-    NextEpoch, RequestBody, RequestKey, SignedRequest, results_tree,
+    Batch, BlockHeader, BlockReplies, BlockResult, Checkpoint, CheckpointCertificate, NextEpoch,
+    RequestBody, RequestKey, SignedRequest, results_tree,
 };
 use conclave_protocol::outcome::{Outcome, Refusal};
 use conclave_protocol::table::{StorageError, Table};
@@ -238,7 +239,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         let to = [META_PENDING, &[u8::MAX; 9]].concat();
         let rows = self.storage.scan(Table::Meta, META_PENDING, Some(&to), usize::MAX)?;
         rows.iter()
-            .map(|(key, value)| Ok(self.job(ledger::parse(Table::Meta, key, value)?, None)))
+            .map(|(key, value)| Ok(self.job(parse(Table::Meta, key, value)?, None)))
             .collect()
     }
 
@@ -424,7 +425,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         positions: &[usize],
     ) -> Vec<BlockReplies> {
         let Executed { header, results, tree, .. } = executed;
-        ledger::replies(header, word, results, tree, positions, self.reader.faults())
+        blocks::replies(header, word, results, tree, positions, self.reader.faults())
     }
 
     fn requests(

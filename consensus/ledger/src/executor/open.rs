@@ -3,13 +3,14 @@
 use super::builds::Builds;
 use super::leases::LeaseChanges;
 use super::{Executor, Fetching, write_state};
-use crate::changelog::Log;
-use crate::ledger::{
+use crate::blocks::{
     self, LedgerHandle, META_CLUSTER, META_CONSENT, META_DISPUTED, META_DIVERGED, META_EPOCH,
-    META_FORMAT, META_TIP, TipRecord, TrieLock, dirty_key, read,
+    META_FORMAT, META_TIP, TipRecord, TrieLock, dirty_key,
 };
+use crate::changelog::Log;
 use crate::overlay::Overlay;
 use crate::registry::Registry;
+use crate::rows::{damaged, read};
 use crate::sessions::SessionTable;
 use crate::staging::Swap;
 use crate::state_machine::StateMachine;
@@ -76,7 +77,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
             begin(&*storage, genesis, &cluster)?;
         }
         let tip = read(&*storage, Table::Meta, META_TIP)?
-            .ok_or_else(|| ledger::damaged(Table::Meta, META_TIP, "the tip is missing"))?;
+            .ok_or_else(|| damaged(Table::Meta, META_TIP, "the tip is missing"))?;
         let diverged = read(&*storage, Table::Meta, META_DIVERGED)?;
         let epoch = read(&*storage, Table::Meta, META_EPOCH)?;
         let interrupted = Swap::interrupted(storage.snapshot()?)?;
@@ -135,13 +136,13 @@ fn begun<S: Storage>(storage: &S, cluster: &Digest) -> Result<bool, OpenError> {
     let Some(found) = read::<u32, S>(storage, Table::Meta, META_FORMAT)? else {
         return Ok(false);
     };
-    if found > ledger::NEWEST_FORMAT {
-        return Err(OpenError::NewerFormat { found, supported: ledger::NEWEST_FORMAT });
+    if found > blocks::NEWEST_FORMAT {
+        return Err(OpenError::NewerFormat { found, supported: blocks::NEWEST_FORMAT });
     }
     match read::<Digest, S>(storage, Table::Meta, META_CLUSTER)? {
         Some(found) if found == *cluster => Ok(true),
         Some(found) => Err(OpenError::OtherCluster { found, expected: *cluster }),
-        None => Err(ledger::damaged(Table::Meta, META_CLUSTER, "the cluster is missing").into()),
+        None => Err(damaged(Table::Meta, META_CLUSTER, "the cluster is missing").into()),
     }
 }
 
@@ -155,7 +156,7 @@ fn begin<S: Storage>(storage: &S, genesis: &Genesis, cluster: &Digest) -> Result
         checkpoint_timestamp: Timestamp(0),
     };
     let mut write = WriteBatch::default();
-    write.put(Table::Meta, META_FORMAT, wire::encode(&ledger::FORMAT));
+    write.put(Table::Meta, META_FORMAT, wire::encode(&blocks::FORMAT));
     write.put(Table::Meta, META_CLUSTER, wire::encode(cluster));
     write.put(Table::Meta, META_TIP, wire::encode(&tip));
     let mut overlay = Overlay::default();

@@ -2,7 +2,7 @@
 
 use super::Executor;
 use super::governing::bounded;
-use crate::kv::BlockBudget;
+use crate::budget::BlockBudget;
 use crate::overlay::BlockView;
 use crate::state_machine::{Context, StateMachine};
 use crate::storage::Storage;

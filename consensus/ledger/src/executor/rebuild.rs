@@ -7,12 +7,13 @@
 
 use super::replay::COPIED_BYTES;
 use super::{Executed, Replay};
-use crate::history::deleted_at;
-use crate::ledger::{
+use crate::blocks::{
     self, META_CHECKPOINT, META_EPOCH, META_FIRST, META_PENDING, META_TIP, META_TRIE_AHEAD,
-    StoredBlock, TipRecord, height_key, read,
+    StoredBlock, TipRecord, height_key,
 };
+use crate::history::deleted_at;
 use crate::own_snapshot::{COPIES, OwnSnapshot};
+use crate::rows::read;
 use crate::state_machine::StateMachine;
 use crate::storage::{Durability, Storage, WriteBatch};
 use conclave_crypto::mistake;
@@ -94,19 +95,19 @@ impl<S: Storage, M: StateMachine> Replay<S, M> {
         old: &L,
         compare: &mut dyn FnMut(&StoredBlock, &Executed),
     ) -> Result<Rebuilt, RebuildError> {
-        if ledger::awaits_certified_state(old)? {
+        if blocks::awaits_certified_state(old)? {
             return Err(RebuildError::AwaitsState);
         }
         let tip: Option<TipRecord> = read(old, Table::Meta, META_TIP)?;
         let tip = tip.map_or(Sequence(0), |tip| tip.height);
         let start = self.reach_blocks_of(old, tip)?;
-        let stable = ledger::stable_certificate(old, tip)?;
+        let stable = blocks::stable_certificate(old, tip)?;
         let certified = stable.as_ref().map_or(Sequence(0), |it| it.checkpoint.height);
         let height = Self::last_rebuilt(tip, certified);
         let mut first_changed = None;
         while self.height() < height {
-            let block = ledger::stored_block(old, self.height().next())?;
-            let certificate = ledger::certificate(old, &block.header, stable.as_ref())?;
+            let block = blocks::stored_block(old, self.height().next())?;
+            let certificate = blocks::certificate(old, &block.header, stable.as_ref())?;
             let executed = self.execute_again(&block, certificate.as_ref(), certified)?;
             if executed.header != block.header {
                 first_changed.get_or_insert(block.header.height);
@@ -134,7 +135,7 @@ impl<S: Storage, M: StateMachine> Replay<S, M> {
         tip: Sequence,
     ) -> Result<Sequence, RebuildError> {
         // Of the block of a transferred state the ledger may have only the header.
-        let first = ledger::lowest(old)?;
+        let first = blocks::lowest(old)?;
         let is_whole = first > tip || old.get(Table::Bodies, &height_key(first))?.is_some();
         let lowest = if is_whole { first.minus(1) } else { first };
         if self.height() == Sequence(0)
@@ -148,9 +149,9 @@ impl<S: Storage, M: StateMachine> Replay<S, M> {
         if !(lowest..=tip).contains(&start) {
             return Err(RebuildError::NoStart { lowest, height: tip });
         }
-        let hash = match ledger::header(old, start.next())? {
+        let hash = match blocks::header(old, start.next())? {
             Some(next) => Some(next.parent),
-            None => ledger::header(old, start)?.map(|header| header.hash()),
+            None => blocks::header(old, start)?.map(|header| header.hash()),
         };
         if hash.is_some_and(|hash| hash != self.executor.tip.header) {
             return Err(RebuildError::OtherStart(start));

@@ -1,9 +1,9 @@
 //! Tests of disputes, and of rebuilding the ledger that they are about.
 
 use super::{RebuildError, Rebuilt, Replay};
+use crate::blocks::header;
 use crate::fixture::*;
 use crate::kv::KeyValueStore;
-use crate::ledger::header;
 use crate::memory_storage::MemoryStorage;
 use crate::storage::{Durability, Entry, Storage, TableReader, WriteBatch};
 use conclave_protocol::dispute::Dispute;

@@ -1,14 +1,14 @@
 //! Replacing the ledger's state: setting aside blocks that differ, and installing certified state.
 
 use super::Executor;
+use crate::blocks::{
+    self, ASIDE, ASIDE_END, FirstBlock, META_CHECKPOINT, META_DIVERGED, META_EPOCH, META_FIRST,
+    META_PENDING, META_TIP, META_TRIE_AHEAD, TipRecord, certificate_key, height_key, results_key,
+};
 use crate::changelog::Log;
 use crate::history::links_key;
-use crate::ledger::{
-    self, ASIDE, ASIDE_END, FirstBlock, META_CHECKPOINT, META_DIVERGED, META_EPOCH, META_FIRST,
-    META_PENDING, META_TIP, META_TRIE_AHEAD, TipRecord, certificate_key, height_key, read,
-    results_key,
-};
 use crate::registry::Registry;
+use crate::rows::read;
 use crate::sessions::SessionTable;
 use crate::state_machine::StateMachine;
 use crate::storage::{Durability, Storage, WriteBatch};
@@ -35,7 +35,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         std::mem::take(&mut self.is_set_aside).store(true, Ordering::Relaxed);
         let target = &certificate.checkpoint;
         let same = |header: &BlockHeader| header.hash() == target.header;
-        let good = match ledger::header(&*self.storage, target.height)?.filter(same) {
+        let good = match blocks::header(&*self.storage, target.height)?.filter(same) {
             Some(header) => header.height,
             None => {
                 let below = self.tip.height.min(target.height.minus(1));
@@ -53,7 +53,7 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
         if done.is_some_and(|done| done.height > good) {
             write.delete(Table::Meta, META_CHECKPOINT);
         }
-        let (hash, timestamp) = match ledger::header(&*self.storage, good)? {
+        let (hash, timestamp) = match blocks::header(&*self.storage, good)? {
             Some(header) => (header.hash(), header.timestamp),
             None => (self.cluster, Timestamp(0)),
         };

@@ -1,7 +1,7 @@
 //! Executing a ledger's batches again on a separate state, to check the headers and the state that the ledger holds.
 
 use super::{Executor, OpenError};
-use crate::ledger::{LedgerHandle, StateAt, StoredBlock};
+use crate::blocks::{LedgerHandle, StateAt, StoredBlock};
 use crate::registry::Registry;
 use crate::state_machine::StateMachine;
 use crate::state_trie::{self, DirtyLeaf};

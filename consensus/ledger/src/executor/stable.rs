@@ -1,7 +1,7 @@
 //! Storing the certificates of stable checkpoints and the ends of epochs.
 
 use super::Executor;
-use crate::ledger::{META_EPOCH, certificate_key, epoch_end_key};
+use crate::blocks::{META_EPOCH, certificate_key, epoch_end_key};
 use crate::state_machine::StateMachine;
 use crate::storage::{Durability, Storage, WriteBatch};
 use conclave_crypto::reached;

@@ -1,7 +1,7 @@
 //! The executor's part in state transfer: updating the trie before a fetch, and swapping in the fetched state after it.
 
 use super::Executor;
-use crate::ledger::{self, META_TRIE_AHEAD};
+use crate::blocks::{self, META_TRIE_AHEAD};
 use crate::own_snapshot::COPIES;
 use crate::staging::{Swap, SwapError, SwapStep};
 use crate::state_machine::StateMachine;
@@ -39,9 +39,9 @@ impl<S: Storage, M: StateMachine> Executor<S, M> {
                 let snapshot = self.storage.snapshot()?;
                 state_trie::update(&*snapshot, state_trie::differences(&*snapshot)?)?
             }
-            None => ledger::fold(&*self.storage, &mut cache, self.tip.interval_start)?,
+            None => blocks::fold(&*self.storage, &mut cache, self.tip.interval_start)?,
         };
-        batch.put(Table::Meta, META_TRIE_AHEAD, ledger::height_key(self.tip.height));
+        batch.put(Table::Meta, META_TRIE_AHEAD, blocks::height_key(self.tip.height));
         self.storage.write(batch, Durability::Synced)?;
         Ok(root)
     }

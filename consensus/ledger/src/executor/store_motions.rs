@@ -2,8 +2,9 @@
 //! reach beyond any one organization's prefixes, so the owners decide on them.
 
 use super::Executor;
-use crate::kv::{Revisions, Writer};
-use crate::ledger::parse;
+use crate::kv::Writer;
+use crate::revisions::Revisions;
+use crate::rows::parse;
 use crate::state_machine::{StateMachine, StateView};
 use crate::storage::{Storage, TableReader};
 use conclave_crypto::digest::Digest;

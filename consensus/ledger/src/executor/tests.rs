@@ -1,8 +1,8 @@
 use super::*;
+use crate::blocks::META_FORMAT;
 use crate::fixture::counting::CountingStorage;
 use crate::fixture::*;
 use crate::kv::KeyValueStore;
-use crate::ledger::META_FORMAT;
 use crate::memory_storage::MemoryStorage;
 use crate::state_trie;
 use crate::storage::{Durability, TableReader as _};
@@ -264,9 +264,9 @@ fn a_ledger_of_another_cluster_or_a_newer_format_is_not_opened() {
     assert!(matches!(reopen(&other), Err(OpenError::OtherCluster { .. })));
     reopen(&genesis()).unwrap();
     let mut newer = WriteBatch::default();
-    newer.put(Table::Meta, META_FORMAT, wire::encode(&(ledger::NEWEST_FORMAT + 1)));
+    newer.put(Table::Meta, META_FORMAT, wire::encode(&(blocks::NEWEST_FORMAT + 1)));
     storage.write(newer, Durability::Synced).unwrap();
-    let found = ledger::NEWEST_FORMAT + 1;
+    let found = blocks::NEWEST_FORMAT + 1;
     assert!(
         matches!(reopen(&genesis()), Err(OpenError::NewerFormat { found: f, .. }) if f == found)
     );

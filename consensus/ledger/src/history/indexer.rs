@@ -12,7 +12,8 @@
 //! pruned, which is true.
 
 use super::links::{has_links, parse_height, put_delete, put_link, sweep_deletes};
-use crate::ledger::{LedgerHandle, StoredBlock, height_key, read};
+use crate::blocks::{LedgerHandle, StoredBlock, height_key};
+use crate::rows::read;
 use crate::storage::{Durability, Storage, WriteBatch};
 use conclave_crypto::digest::Digest;
 use conclave_protocol::key_changes::{KeyChange, changes};

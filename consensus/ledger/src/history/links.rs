@@ -1,7 +1,8 @@
 //! Writes and reads the links and the index of deletes.
 
 use super::escaping::{escaped, unescaped};
-use crate::ledger::{height_key, read};
+use crate::blocks::height_key;
+use crate::rows::read;
 use crate::storage::{Storage, WriteBatch};
 use conclave_protocol::kv::Stored;
 use conclave_protocol::table::{StorageError, Table};

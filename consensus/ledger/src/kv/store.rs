@@ -7,7 +7,8 @@
 //! A row may be a thousand times as large as the operation that names it. So rows are copied only into the answer and
 //! the changelog, whose sizes are capped. Beyond the rows in the answer, an operation looks at one row at most.
 
-use super::{Budget, Writer};
+use super::Writer;
+use crate::budget::Budget;
 use crate::overlay::TransactionView;
 use crate::state_machine::{Context, Finished, StateMachine, StateView};
 use conclave_crypto::mistake;

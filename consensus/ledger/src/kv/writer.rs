@@ -1,9 +1,9 @@
 //! Writing keys. Every kind of request writes through a [`Writer`], so that no change escapes the counter of revisions,
 //! the changelog or the index of a lease's keys.
 
-use super::Revisions;
-use crate::changelog::{Previous, Recording, Value, Written};
-use crate::leases;
+use super::lease_records::{attach, detach};
+use crate::recording::{Previous, Recording, Value, Written};
+use crate::revisions::Revisions;
 use crate::state_machine::StateView;
 use conclave_crypto::mistake;
 use conclave_protocol::kv::Row;
@@ -72,7 +72,7 @@ impl<'a> Writer<'a> {
     }
 
     /// As [`Self::put`]. If the value lies at `offset` in the request's operations, the changelog only refers to it.
-    pub(super) fn put_from(
+    pub(crate) fn put_from(
         &mut self,
         key: &[u8],
         value: &[u8],
@@ -183,9 +183,9 @@ impl<'a> Writer<'a> {
             return Ok(());
         }
         if let Some(lease) = from {
-            leases::detach(self.view, lease, key)?;
+            detach(self.view, lease, key)?;
         }
-        to.map_or(Ok(()), |lease| leases::attach(self.view, lease, key))
+        to.map_or(Ok(()), |lease| attach(self.view, lease, key))
     }
 }
 

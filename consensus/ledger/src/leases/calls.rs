@@ -1,8 +1,8 @@
 //! Clients' calls on leases.
 
-use super::{
-    KEY, LEASE_KEYS_MAX, RECORD, Record, TTL_S_MAX, TTL_S_MIN, counts, end, id_in, keys_of,
-    row_key, weight,
+use super::{TTL_S_MAX, TTL_S_MIN, counts, end};
+use crate::kv::lease_records::{
+    KEY, LEASE_KEYS_MAX, RECORD, Record, id_in, keys_of, row_key, weight,
 };
 use crate::kv::{CallContext, Stop, Writer};
 use crate::registry::has_stored_switch;

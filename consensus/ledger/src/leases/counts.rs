@@ -2,8 +2,8 @@
 
 use super::{CLIENT_LEASES_MAX, ORGANIZATION_LEASES_MAX};
 use crate::kv::Stop;
-use crate::ledger::{damaged, parse};
 use crate::registry::{has_stored_switch, stored_organization};
+use crate::rows::{damaged, parse};
 use crate::state_machine::StateView;
 use crate::storage::TableReader;
 use conclave_crypto::mistake;

@@ -3,12 +3,14 @@
 use super::*;
 use crate::fixture::leasing::{Leasing, attaching, ended};
 use crate::fixture::rejoin;
-use crate::storage::{Durability, Storage, WriteBatch};
+use crate::kv::lease_records::LEASE_KEYS_MAX;
+use crate::storage::{Durability, Storage, TableReader, WriteBatch};
 use conclave_protocol::fixture::{ADMIN, READER, WRITER, key};
 use conclave_protocol::kv::Transaction;
 use conclave_protocol::kv::call::{Call, CallError, LeaseCall, LeaseResponse, Put, Renewal, Txn};
 use conclave_protocol::kv::lease_vote::{VOTE_LEASES_MAX, Vote};
 use conclave_protocol::outcome::{Found, Outcome, Refusal};
+use conclave_protocol::wire;
 
 const PREFIX: CallError = CallError::Refused(Refusal::Prefix);
 

@@ -1,7 +1,10 @@
 //! Counts the replicas' [votes](Vote) to end leases.
 
-use super::{LEASE_KEYS_MAX, Record, end};
-use crate::kv::{Budget, Revisions, Writer, charged};
+use super::end;
+use crate::budget::{Budget, charged};
+use crate::kv::Writer;
+use crate::kv::lease_records::{LEASE_KEYS_MAX, Record, Tally};
+use crate::revisions::Revisions;
 use crate::state_machine::StateView;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::mistake;
@@ -11,16 +14,6 @@ use conclave_protocol::kv::lease_vote::Vote;
 use conclave_protocol::quorum::Faults;
 use conclave_protocol::table::StorageError;
 use conclave_protocol::types::{ReplicaId, RequestPosition, Sequence};
-use serde::{Deserialize, Serialize};
-
-/// The votes to end one lease.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Tally {
-    /// The digest of the voters when the votes were cast. They lapse when the voters change.
-    pub voters: Digest,
-    /// The replicas that have voted.
-    pub cast: Vec<ReplicaId>,
-}
 
 /// The facts by which the votes of one block are counted.
 pub(crate) struct Electorate<'a> {

@@ -16,7 +16,8 @@
 
 pub mod saving;
 
-use crate::ledger::{StateAt, height_key, parse};
+use crate::blocks::{StateAt, height_key};
+use crate::rows::parse;
 use crate::storage::{Durability, Snapshot, Storage, TableReader, Visitor, WriteBatch};
 use conclave_protocol::table::{StorageError, Table};
 use conclave_protocol::transfer_target::TransferTarget;

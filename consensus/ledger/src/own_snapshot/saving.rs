@@ -1,7 +1,7 @@
 //! Copying a certified state into a snapshot, in small steps beside execution.
 
 use super::{COPIES, COPIES_END, META_SNAPSHOT, OwnSnapshot, copy_key, delete_copies, row_key};
-use crate::ledger::StateAt;
+use crate::blocks::StateAt;
 use crate::storage::{Durability, Storage, WriteBatch};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::simulation;

@@ -1,6 +1,6 @@
 //! Derives the changes of a block, each with its author and its cause.
 
-use crate::ledger::StoredBlock;
+use crate::blocks::StoredBlock;
 use conclave_protocol::key_changes::{Effects, KeyChange, effects};
 use conclave_protocol::kv::call::{KeyRange, LeaseId};
 use conclave_protocol::kv::limits::{ANSWER_BYTES_MAX, BLOCK_ANSWER_BYTES_MAX};

@@ -13,8 +13,9 @@
 //! need for later pages, or each row would cost a whole block. All listings share them, and none displaces those of another.
 
 use super::changes_in;
+use crate::blocks::{LedgerHandle, StoredBlock, lowest};
 use crate::history::escaping::{escaped, unescaped};
-use crate::ledger::{LedgerHandle, StoredBlock, lowest, parse, read};
+use crate::rows::{parse, read};
 use crate::storage::{Durability, Storage, WriteBatch};
 use conclave_crypto::{Digest, mistake};
 use conclave_protocol::kv::call::{KeyRange, LeaseId, PutLease};

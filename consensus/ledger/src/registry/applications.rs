@@ -7,11 +7,10 @@ use crate::storage::TableReader;
 use conclave_application::host::is_valid_name;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::mistake;
-use conclave_protocol::applications::Failure;
+use conclave_protocol::applications::{Deploy, DeployRun, Deployment, Deployments, Failure};
 use conclave_protocol::governance::event_prefixes::ClosedPrefixes;
 use conclave_protocol::governance::{
-    APPLICATIONS_MAX, Closing, Denial, Deploy, DeployRun, Deployment, Deployments, EventPrefixes,
-    InForce, Motion, SETUP_BYTES_MAX, in_force,
+    APPLICATIONS_MAX, Closing, Denial, EventPrefixes, InForce, Motion, SETUP_BYTES_MAX, in_force,
 };
 use conclave_protocol::kv::prefix_end;
 use conclave_protocol::registry_keys::deployed_key;

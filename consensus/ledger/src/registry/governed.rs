@@ -9,13 +9,14 @@ use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::PublicKey;
 use conclave_crypto::mistake;
 use conclave_crypto::signature::Signed;
+use conclave_protocol::applications::{DeployRun, Deployments};
 use conclave_protocol::authorize::Sender;
 use conclave_protocol::configuration::Configuration;
 use conclave_protocol::governance::extended::Proposals;
 use conclave_protocol::governance::seals::Seals;
 use conclave_protocol::governance::{
-    Admitted, CLIENTS_PER_PAGE, ClientRow, Denial, DeployRun, Deployments, EventPrefixes,
-    Governance, Operation, Organization, Overview, QUOTA_HEADROOM, Reply, Step, TEXT_BYTES_MAX,
+    Admitted, CLIENTS_PER_PAGE, ClientRow, Denial, EventPrefixes, Governance, Operation,
+    Organization, Overview, QUOTA_HEADROOM, Reply, Step, TEXT_BYTES_MAX,
 };
 use conclave_protocol::join::Join;
 use conclave_protocol::membership::{ClientEntry, Member, Role};

@@ -50,10 +50,11 @@ use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::{PublicKey, VerifyingKey};
 use conclave_crypto::mistake;
 use conclave_crypto::signature::Signed;
+use conclave_protocol::applications::{DeployRun, Deployments};
 use conclave_protocol::configuration::Configuration;
+use conclave_protocol::governance::EventPrefixes;
 use conclave_protocol::governance::extended::Proposals;
 use conclave_protocol::governance::seals::Seals;
-use conclave_protocol::governance::{DeployRun, Deployments, EventPrefixes};
 use conclave_protocol::membership::{ClientEntry, Genesis, Membership};
 use conclave_protocol::message::{Change, Rejoin};
 use conclave_protocol::quorum::Faults;
@@ -70,6 +71,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub(crate) use applications::stored_deployments;
+pub(crate) use modules::interpreter_failed;
 pub use seals::stored_generation;
 
 const ADDED_BY: &[u8] = b"added-by/";

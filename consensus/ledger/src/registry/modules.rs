@@ -1,7 +1,6 @@
 //! The modules in force. Their rows are state like any other, so snapshots and state transfer carry them.
 
 use super::{EVIDENCE, MODULE, Registry, corrupt};
-use crate::applications::interpreter_failed;
 use crate::state_machine::StateView;
 use crate::storage::TableReader;
 use conclave_crypto::digest::Digest;
@@ -86,5 +85,14 @@ impl Registry {
         if !mistake!("module-outlasts-native-upgrade") && self.modules.remove(name).is_some() {
             view.set(Table::Registry, row_key(MODULE, name.as_bytes()), None);
         }
+    }
+}
+
+/// Stops the replica as a failed disk does, since its peers may execute what it cannot.
+pub(crate) fn interpreter_failed(application: &str, error: &dyn std::error::Error) -> StorageError {
+    StorageError {
+        operation: "execution",
+        location: format!("the module of {application}"),
+        reason: error.to_string(),
     }
 }

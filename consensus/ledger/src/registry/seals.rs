@@ -3,8 +3,7 @@
 use super::applications::has_keys;
 use super::governed::Governed;
 use super::{RECIPIENT, Registry, SEALS, parse};
-use crate::kv::Revisions;
-use crate::ledger;
+use crate::revisions::Revisions;
 use crate::state_machine::StateView;
 use crate::storage::TableReader;
 use conclave_crypto::digest::Digest;
@@ -255,5 +254,5 @@ pub fn stored_generation(
 ) -> Result<Option<Signed<Generation>>, StorageError> {
     let key = Generation::row_key(prefix, number);
     let row = ledger.get(Table::Coordination, &key)?;
-    row.map(|row| ledger::parse(Table::Coordination, &key, &row)).transpose()
+    row.map(|row| crate::rows::parse(Table::Coordination, &key, &row)).transpose()
 }

@@ -13,7 +13,7 @@
 //! |---|---|---|
 //! | target | 1 | header and certificate, as a [`TransferTarget`](conclave_protocol::transfer_target::TransferTarget), wire; checksum |
 //! | ends of epochs | one for each epoch below the header's `next_epoch` | [`EpochEnd`](conclave_protocol::message::EpochEnd), wire; checksum |
-//! | block | 1 where replicas sign nothing, otherwise none | [`StoredBlock`](super::ledger::StoredBlock), wire; checksum |
+//! | block | 1 where replicas sign nothing, otherwise none | [`StoredBlock`](crate::blocks::StoredBlock), wire; checksum |
 //! | nodes of the trie, each before its children | as the nodes above say | [`Node`](conclave_protocol::state_trie::Node), as it is stored |
 //! | rows, by table and key | as the top node says | table u8, key length u32, key, value |
 //!

@@ -2,7 +2,7 @@
 
 use super::error::{SnapshotError, invalid};
 use super::format::{self, RECORD_BYTES_MAX, Records};
-use crate::ledger::{BLOCK_BYTES_MAX, Chain, StoredBlock};
+use crate::blocks::{BLOCK_BYTES_MAX, Chain, StoredBlock};
 use crate::staging::table::Expected;
 use conclave_crypto::digest::{Digest, Hasher};
 use conclave_protocol::epoch_chain::{ChainError, EpochChain, EpochLink};

@@ -2,16 +2,16 @@
 
 use super::error::{SnapshotError, invalid};
 use super::reader::{Part, Summary, read};
+use crate::blocks::{FillError, META_FORMAT, epoch_end_key, format_of};
 use crate::executor::{Executor, OpenError};
 use crate::kv::KeyValueStore;
-use crate::ledger::{FillError, META_FORMAT, epoch_end_key, format_of};
 use crate::registry::Registry;
 use crate::storage::{Durability, Storage, Write, WriteBatch};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
+use conclave_protocol::decision::LedgerTip;
 use conclave_protocol::epoch_chain::EpochChain;
 use conclave_protocol::membership::Genesis;
-use conclave_protocol::message::LedgerTip;
 use conclave_protocol::table::Table;
 use conclave_protocol::types::ReplicaId;
 use conclave_protocol::version::ClusterVersion;

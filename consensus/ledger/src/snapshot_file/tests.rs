@@ -5,8 +5,8 @@ use super::*;
 use crate::executor::Executor;
 use crate::fixture::*;
 use crate::kv::KeyValueStore;
-use crate::ledger;
 use crate::memory_storage::MemoryStorage;
+use crate::verification::verify;
 use conclave_crypto::digest::Digest;
 use conclave_protocol::decision::Committed;
 use conclave_protocol::fixture::{ADMIN, STRANGER, genesis, key};
@@ -137,10 +137,7 @@ fn a_restored_ledger_verifies_and_goes_on_as_the_saved_one_does() {
         assert_eq!(restored.save(), file, "at {height}");
         for replica in [&mut saved, &mut restored] {
             replica.run_to(32);
-            assert_eq!(
-                ledger::verify(&*replica.storage, &genesis, &|_, _| Ok(())).unwrap().bad,
-                None
-            );
+            assert_eq!(verify(&*replica.storage, &genesis, &|_, _| Ok(())).unwrap().bad, None);
         }
         assert_eq!(restored.save(), saved.save(), "from {height}");
     }

@@ -1,8 +1,9 @@
 //! Makes the bytes of a snapshot, a chunk at a time, so that its caller sets the pace.
 
 use super::format;
+use crate::blocks::{self, LedgerHandle, StateAt, StoredBlock, epoch_end_key};
 use crate::executor::Replay;
-use crate::ledger::{self, LedgerHandle, StateAt, StoredBlock, epoch_end_key};
+use crate::rows::damaged;
 use crate::state_machine::StateMachine;
 use crate::storage::Storage;
 use conclave_protocol::message::EpochEnd;
@@ -52,7 +53,7 @@ impl<S: Storage> SnapshotWriter<S> {
         // Without signatures an engine needs the proof that the ledger keeps of the block, as after a transfer.
         let needs_block = !ledger.faults().replicas_may_lie();
         let block = needs_block
-            .then(|| ledger::stored_block(ledger.storage(), target.height()))
+            .then(|| blocks::stored_block(ledger.storage(), target.height()))
             .transpose()?;
         Ok(Self::with_block(ledger, target, state, block.as_ref()))
     }
@@ -105,8 +106,8 @@ impl<S: Storage> SnapshotWriter<S> {
     /// The end of an epoch. If the state's own block is that end, it has the state's certificate.
     fn epoch_end(&self, epoch: Epoch) -> Result<EpochEnd, StorageError> {
         let key = epoch_end_key(epoch);
-        let mut end: EpochEnd = ledger::read(self.ledger.storage(), Table::Checkpoints, &key)?
-            .ok_or_else(|| ledger::damaged(Table::Checkpoints, &key, "the end is missing"))?;
+        let mut end: EpochEnd = crate::rows::read(self.ledger.storage(), Table::Checkpoints, &key)?
+            .ok_or_else(|| damaged(Table::Checkpoints, &key, "the end is missing"))?;
         if end.header == self.target.header {
             end.certificate = self.target.certificate.clone();
         }

@@ -11,7 +11,7 @@ use super::response_timeout::ResponseTimeout;
 use super::{
     Blame, OlderAnswer, OlderBlocks, Progress, StateSync, SyncAction, TargetSearch, TransferMessage,
 };
-use crate::ledger::{height_key, results_key};
+use crate::blocks::{height_key, results_key};
 use crate::staging::FetchNumber;
 use crate::storage::{Snapshot, WriteBatch};
 use conclave_crypto::digest::Digest;

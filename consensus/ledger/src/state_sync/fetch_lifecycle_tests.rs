@@ -2,7 +2,7 @@
 
 use super::super::tests::{Rows, many, state, target_of};
 use super::*;
-use crate::ledger::StoredBlock;
+use crate::blocks::StoredBlock;
 use crate::memory_storage::MemoryStorage;
 use crate::state_sync::serve;
 use crate::storage::{Durability, Storage, TableReader};

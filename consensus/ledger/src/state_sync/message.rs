@@ -107,7 +107,7 @@ pub enum TransferMessage {
     Blocks {
         /// The request's number.
         id: u64,
-        /// 1 to [`BLOCKS_MAX`] encodings of [`StoredBlock`](crate::ledger::StoredBlock).
+        /// 1 to [`BLOCKS_MAX`] encodings of [`StoredBlock`](crate::blocks::StoredBlock).
         blocks: Vec<ByteBuf>,
     },
     /// The next bytes of a block that is too large for one answer.

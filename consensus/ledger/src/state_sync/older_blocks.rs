@@ -4,13 +4,13 @@
 //! is urgent: the next request waits until the last answer is on the disk, and longer if the caller pauses. A peer that began with
 //! a transferred state itself may lack the blocks; it is left alone for a while and others are asked. So is a peer that
 //! does not answer in time, but its late answer is still accepted while the blocks are missing. Whether the blocks are
-//! the right ones is not decided here: the ledger checks the chain of hashes ([`crate::ledger::LedgerHandle::fill`]),
+//! the right ones is not decided here: the ledger checks the chain of hashes ([`crate::blocks::LedgerHandle::fill`]),
 //! and the caller checks the certificates. If either check fails, the caller reports the peer by
 //! [`OlderBlocks::faulty`].
 
 use super::message::{PART_BYTES_MAX, TransferMessage};
 use super::response_timeout::ResponseTimeout;
-use crate::ledger::{BLOCK_BYTES_MAX, StoredBlock};
+use crate::blocks::{BLOCK_BYTES_MAX, StoredBlock};
 use conclave_protocol::types::{ReplicaId, Sequence};
 use std::collections::{BTreeMap, VecDeque};
 

@@ -1,10 +1,10 @@
 #![allow(clippy::wildcard_enum_match_arm, reason = "tests pick one kind of message out of many")]
 
 use super::*;
+use crate::blocks::LedgerHandle;
 use crate::fixture::{
     block, install, open, open_session, run, run_with_checkpoint, served, submit,
 };
-use crate::ledger::LedgerHandle;
 use crate::memory_storage::MemoryStorage;
 use crate::state_sync::{BLOCKS_MAX, Serving, serve_blocks};
 use conclave_protocol::fixture::ADMIN;

@@ -6,7 +6,7 @@
 //! that names an invented epoch holds up no other peer's target.
 
 use super::message::EPOCH_ENDS_MAX;
-use crate::ledger::LedgerHandle;
+use crate::blocks::LedgerHandle;
 use crate::storage::Storage;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::mistake;

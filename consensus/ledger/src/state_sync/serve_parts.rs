@@ -3,7 +3,7 @@
 use super::message::{
     BLOCKS_MAX, Item, PART_BYTES_MAX, TRANSFER_BYTES_MAX, TransferMessage, TransferRequest, Want,
 };
-use crate::ledger::LedgerHandle;
+use crate::blocks::LedgerHandle;
 use crate::state_trie::load;
 use crate::storage::{Snapshot, Storage};
 use conclave_protocol::state_trie::{Leaf, Node, leaf_digest, replicated, value_digest};

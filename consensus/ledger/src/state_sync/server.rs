@@ -4,7 +4,7 @@ use super::message::{EPOCH_ENDS_MAX, TRANSFER_BYTES_MAX, TransferMessage};
 use super::pins::Pins;
 use super::serve_bulk::{serve_rows, serve_subtrees};
 use super::serve_parts::{serve, serve_blocks};
-use crate::ledger::{LedgerHandle, StateAt};
+use crate::blocks::{LedgerHandle, StateAt};
 use crate::storage::Storage;
 use conclave_protocol::allowance::ByteRate;
 use conclave_protocol::quorum::Quorums;

@@ -3,7 +3,7 @@
 //! They are never ordered: the answers quote libraries and depend on a replica's program, so no ledger may hold them.
 
 use super::Failure;
-use crate::governance::Deploy;
+use super::deployments::Deploy;
 use crate::types::{RequestPosition, Timestamp};
 use crate::{tagged, wire};
 use conclave_application::host::Emitted;

@@ -2,13 +2,16 @@
 //!
 //! A client's [`Request`] is a call or a query, and its [`Answer`] has the writes or a [`Failure`]. An [`Inquiry`] asks for
 //! [`Advice`], such as a [`DryRun`], and changes nothing. A module's events are [`EventRecord`]s in the store.
+//! [`Deployments`] says which versions are in force.
 
 mod advice;
 mod builds;
+mod deployments;
 mod events;
 mod message;
 
 pub use advice::{Advice, DryRun, Inquiry};
 pub use builds::{Build, Version};
+pub use deployments::{Deploy, DeployRun, Deployment, Deployments};
 pub use events::{BadEventId, EventHead, EventId, EventRecord, id_after};
 pub use message::{Answer, Failure, Kind, Request, Write};

@@ -1,6 +1,6 @@
 //! The prefixes under which modules keep their events, and all prefixes that are closed to writers.
 
-use super::Deployments;
+use crate::applications::Deployments;
 use conclave_crypto::mistake;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

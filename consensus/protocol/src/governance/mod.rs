@@ -18,20 +18,19 @@
 //! This module has the types, whose `Display` says them in words. The `registry` holds the state and executes the operations.
 
 mod denial;
-mod deployments;
 pub mod event_prefixes;
 pub mod extended;
 pub mod in_force;
 mod operation;
 mod recovery;
 mod reply;
+mod seal_checks;
 pub mod seals;
 mod state;
 pub mod takeover;
 mod words;
 
 pub use denial::Denial;
-pub use deployments::{Deploy, DeployRun, Deployment, Deployments};
 pub use event_prefixes::EventPrefixes;
 pub use in_force::InForce;
 pub use operation::{FirstKeys, Motion, Notice, Operation, Seating};

@@ -1,7 +1,7 @@
 //! The operations of governance. A variant is only ever added at the end, with a new version of the cluster.
 
-use super::deployments::Deploy;
 use super::recovery::RecoveryPart;
+use crate::applications::Deploy;
 use crate::join::Join;
 use crate::membership::{ClientEntry, Role};
 use crate::message::BlockHeader;

@@ -1,9 +1,8 @@
 //! The results of governance operations.
 
 use super::denial::Denial;
-use super::deployments::{DeployRun, Deployments};
 use super::state::Governance;
-use crate::applications::Answer;
+use crate::applications::{Answer, DeployRun, Deployments};
 use crate::configuration::Configuration;
 use crate::membership::{ClientEntry, Member};
 use crate::types::{ClientId, Epoch};

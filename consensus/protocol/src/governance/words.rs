@@ -4,9 +4,10 @@
 //! variant never changes. A [`Denial`](super::Denial) may be worded otherwise later, and is therefore not quoted.
 
 use super::{
-    Deploy, FirstKeys, Motion, Notice, Operation, PREFIXES_MAX, Reply, SETUP_BYTES_MAX, Seating,
-    Step, TEXT_BYTES_MAX, extended,
+    FirstKeys, Motion, Notice, Operation, PREFIXES_MAX, Reply, SETUP_BYTES_MAX, Seating, Step,
+    TEXT_BYTES_MAX, extended,
 };
+use crate::applications::Deploy;
 use crate::join::Join;
 use crate::limits::REPLICAS_MAX;
 use crate::membership::Role;

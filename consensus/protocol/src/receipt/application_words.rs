@@ -1,7 +1,7 @@
 //! Calls and queries of applications, and their results, in words. A verifier derives the words of a receipt again and
 //! compares them, so they must not change.
 
-use super::reading::shown;
+use super::quoting::shown;
 use crate::applications::{Answer, Kind, Request, Write};
 
 /// Characters shown of a request's or a reply's JSON.

@@ -1,7 +1,7 @@
 //! Calls and their results in words, one line for each operation. A verifier derives the words of a receipt again and
 //! compares them, so they must not change.
 
-use super::reading::shown;
+use super::quoting::shown;
 use crate::kv::call::{
     Call, CallError, Compare, KeyRange, LeaseCall, LeaseId, LeaseResponse, Op, OpResult, Put,
     PutLease, Renewal, Reply, Response, Target,

@@ -10,8 +10,8 @@
 use super::pin::{Excerpt, can_share_a_chain};
 use super::{ProofFault, Receipt, ReceiptError, RequestFacts, certify, members_up_to};
 use crate::anchors::Anchor;
+use crate::applications::{self, DeployRun};
 use crate::epoch_chain::EpochChain;
-use crate::governance::DeployRun;
 use crate::membership::{ClientEntry, Genesis};
 use crate::message::BlockHeader;
 use crate::outcome::Outcome;
@@ -20,7 +20,7 @@ use crate::request::SignedRequest;
 use crate::state_proof::{ProvenState, RowName, RowProof};
 use crate::transfer_target::TransferTarget;
 use crate::types::RequestPosition;
-use crate::{applications, tagged, wire};
+use crate::{tagged, wire};
 use conclave_crypto::mistake;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;

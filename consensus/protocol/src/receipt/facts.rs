@@ -1,7 +1,8 @@
 //! The facts that receipts prove.
 
 use super::VerifiedReceipt;
-use crate::governance::{DeployRun, Operation};
+use crate::applications::DeployRun;
+use crate::governance::Operation;
 use crate::kv::KeyValue;
 use crate::membership::{ClientEntry, Genesis, Member, Role};
 use crate::outcome::{Outcome, Refusal};

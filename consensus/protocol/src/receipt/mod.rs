@@ -35,6 +35,7 @@ mod json;
 mod number;
 mod pin;
 mod proof;
+mod quoting;
 mod reading;
 mod state_json;
 #[cfg(test)]

@@ -1,10 +1,11 @@
 //! The request and the answer of a receipt in words. They are derived from its signed fields whenever a receipt is
 //! written or read, so that a text with a changed word is refused.
 //!
-//! Keys and values are compared as [`escaped`] writes them, with every character beyond ASCII as a number. A receipt of
+//! Keys and values are compared as `quoting` writes them, with every character beyond ASCII as a number. A receipt of
 //! version 1 shows the printable characters instead ([`with_characters`]). Which those are depends on the Unicode tables of the
 //! compiler that built its writer, so in a receipt that is read, each such character may be shown or written as a number.
 
+use super::quoting::{numbered, shown};
 use super::{Receipt, ValueProof, application_words, call_words};
 use crate::governance::{self, Reply};
 use crate::kv::{Answer, Operation, OperationResult, Row, Transaction, call};
@@ -15,9 +16,6 @@ use std::ops::RangeInclusive;
 
 /// Lines shown of the request and of the answer each; the number of the others is given.
 const LINES_MAX: usize = 32;
-
-/// Bytes shown of a key or value.
-const SHOWN_BYTES_MAX: usize = 80;
 
 /// Characters that hide or reverse the text beside them, or look like a space. Every release writes them as numbers.
 const HIDDEN: [RangeInclusive<char>; 12] = [
@@ -179,38 +177,6 @@ fn found(result: &OperationResult) -> String {
         OperationResult::Delete { deleted: false } => "delete: no such key".to_owned(),
         OperationResult::Range { entries, .. } => format!("range: {} entries", entries.len()),
     }
-}
-
-pub(super) fn shown(bytes: &[u8]) -> String {
-    if bytes.len() > SHOWN_BYTES_MAX {
-        let start = bytes[..SHOWN_BYTES_MAX].escape_ascii();
-        return format!("\"{start}\"… ({} bytes)", bytes.len());
-    }
-    match std::str::from_utf8(bytes) {
-        Ok(text) => format!("\"{}\"", escaped(text)),
-        Err(_) => format!("\"{}\"", bytes.escape_ascii()),
-    }
-}
-
-/// Writes printable ASCII as it is, but for quotation marks and backslashes, and everything else by its number.
-pub(super) fn escaped(text: &str) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for character in text.chars() {
-        match character {
-            '\0' => escaped.push_str("\\0"),
-            '\t' => escaped.push_str("\\t"),
-            '\n' => escaped.push_str("\\n"),
-            '\r' => escaped.push_str("\\r"),
-            '"' | '\\' => escaped.extend(['\\', character]),
-            ' '..='~' => escaped.push(character),
-            _ => escaped.push_str(&numbered(character)),
-        }
-    }
-    escaped
-}
-
-fn numbered(character: char) -> String {
-    format!("\\u{{{:x}}}", u32::from(character))
 }
 
 /// Returns the line with every character shown that the compiler's Unicode tables regard as printable.

@@ -539,7 +539,7 @@ fn the_text_of_a_receipt_is_escaped_as_in_the_first_release_and_is_unambiguous()
         ["\u{10d}erven\u{e1} \u{1f7e5}\u{2026} it's \"red\"\t\\u{e9}", key, value, "\u{301}"]
     {
         let line =
-            super::reading::with_characters(&format!("\"{}\"", super::reading::escaped(text)));
+            super::reading::with_characters(&format!("\"{}\"", super::quoting::escaped(text)));
         assert_eq!(line, format!("{text:?}"), "as the first release wrote it");
     }
     assert!(

@@ -2,9 +2,9 @@
 
 use crate::host::{Debts, Offence};
 use conclave_crypto::mistake;
+use conclave_ledger::blocks::LedgerHandle;
 use conclave_ledger::changelog::{self, BlockChanges, ReadError};
-use conclave_ledger::kv::Revisions;
-use conclave_ledger::ledger::LedgerHandle;
+use conclave_ledger::revisions::Revisions;
 use conclave_ledger::storage::Storage;
 use conclave_protocol::kv::call::Revision;
 use conclave_protocol::table::StorageError;

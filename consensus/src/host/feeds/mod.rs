@@ -10,8 +10,8 @@ mod tests;
 
 use super::Offence;
 use blocks::Blocks;
-use conclave_ledger::changelog::{self, BlockChanges, ReadError};
-use conclave_ledger::ledger::LedgerHandle;
+use conclave_ledger::blocks::LedgerHandle;
+use conclave_ledger::changelog::{BlockChanges, ReadError};
 use conclave_ledger::storage::Storage;
 use conclave_protocol::frames::feed_wire::{
     CREDIT_BYTES, Change, Demand, FeedId, Filter, Report, Request, UNREPORTED_MAX, start_of,
@@ -278,7 +278,7 @@ impl Feed {
 fn carried(
     block: &BlockChanges,
     storage: &impl Storage,
-    change: &changelog::Change,
+    change: &conclave_ledger::recording::Change,
     wants_previous: bool,
 ) -> Result<Change, ReadError> {
     let previous_omitted = wants_previous && change.is_previous_omitted();

@@ -5,9 +5,9 @@ mod proving;
 mod tests;
 
 use conclave_crypto::merkle::MerkleTree;
+use conclave_ledger::blocks::{LedgerHandle, META_DIVERGED, StoredBlock};
 use conclave_ledger::history::Indexer;
 use conclave_ledger::history::links::{delete_below, link, next_deleted};
-use conclave_ledger::ledger::{LedgerHandle, META_DIVERGED, StoredBlock};
 use conclave_ledger::registry::stored_organization;
 use conclave_ledger::storage::Storage;
 use conclave_protocol::evidence::Accusation;

@@ -1,9 +1,9 @@
 //! The links that the executor writes and those that the indexer derives must lead to the same changes.
 
 use super::BrowseServer;
+use conclave_ledger::blocks::META_DIVERGED;
 use conclave_ledger::fixture::{self, Ledger};
 use conclave_ledger::history::links::links_key;
-use conclave_ledger::ledger::META_DIVERGED;
 use conclave_ledger::memory_storage::MemoryStorage;
 use conclave_ledger::storage::{Durability, Storage, TableReader as _, WriteBatch};
 use conclave_protocol::fixture::ADMIN;

@@ -4,9 +4,10 @@
 mod tests;
 
 use conclave_crypto::mistake;
-use conclave_ledger::ledger::{LedgerHandle, META_DIVERGED, StoredBlock, lowest, read};
+use conclave_ledger::blocks::{LedgerHandle, META_DIVERGED, StoredBlock, lowest};
 use conclave_ledger::past::{Index, changes_in};
 use conclave_ledger::registry::stored_organization;
+use conclave_ledger::rows::read;
 use conclave_ledger::storage::Storage;
 use conclave_protocol::frames::browse_wire::{PAGE_BYTES_MAX, Unavailable};
 use conclave_protocol::frames::past_wire::{CHANGES_MAX, Query, Reply};

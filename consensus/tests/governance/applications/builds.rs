@@ -1,8 +1,8 @@
 //! Deployments that name their source, and the record of all deployments.
 
 use super::*;
+use conclave_ledger::blocks::StoredBlock;
 use conclave_ledger::executor::Replay;
-use conclave_ledger::ledger::StoredBlock;
 use conclave_protocol::applications::Build;
 
 /// Version 1 of the script from one of several sources. The sources 0 and 1 behave alike, and all others refuse calls.

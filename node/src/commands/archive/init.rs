@@ -8,7 +8,7 @@ use conclave_archive::Found;
 use conclave_config::ExitCode;
 use conclave_config::archive::Location;
 use conclave_config::files::sync_parent;
-use conclave_ledger::ledger::{floor, lowest, stored_block};
+use conclave_ledger::blocks::{floor, lowest, stored_block};
 use conclave_protocol::types::Sequence;
 use serde_json::{Value, json};
 use std::fs::DirBuilder;

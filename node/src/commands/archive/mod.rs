@@ -11,7 +11,7 @@ use conclave_archive::{Access, Archive, ArchiveError, Memory, Store, last_reques
 use conclave_config::archive::{CREDENTIALS_FILE_NAME, Location};
 use conclave_config::home::node_config::NodeConfig;
 use conclave_config::{ExitCode, genesis};
-use conclave_ledger::ledger::stored_block;
+use conclave_ledger::blocks::stored_block;
 use conclave_protocol::membership::Genesis;
 use conclave_protocol::types::Sequence;
 use indicatif::ProgressBar;

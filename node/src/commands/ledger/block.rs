@@ -4,7 +4,7 @@ use super::extended::Ledger;
 use super::{Home, Output, applications, calls, governance, height, print, unreadable};
 use crate::commands::{CommandError, incomplete, tell};
 use conclave_config::{ExitCode, date};
-use conclave_ledger::ledger::{
+use conclave_ledger::blocks::{
     StoredBlock, certificate, floor, header, stable_certificate, stored_block,
 };
 use conclave_ledger::storage::TableReader as _;

@@ -3,7 +3,7 @@
 use super::governance;
 use conclave_config::date;
 use conclave_crypto::digest::Digest;
-use conclave_ledger::ledger::StoredBlock;
+use conclave_ledger::blocks::StoredBlock;
 use conclave_ledger::registry::Registry;
 use conclave_protocol::governance::{Closed, Closing, Notice, Operation, Reply};
 use conclave_protocol::message::{BlockHeader, Change};

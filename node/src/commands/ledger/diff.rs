@@ -4,7 +4,7 @@ use super::extended::{Extension, Ledger};
 use super::{Home, Output, exit_code, fork, height, print, unreadable};
 use crate::commands::{ACCEPT_INCOMPLETE, CommandError, tell};
 use conclave_config::ExitCode;
-use conclave_ledger::ledger::{awaits_certified_state, damaged_row, floor};
+use conclave_ledger::blocks::{awaits_certified_state, damaged_row, floor};
 use conclave_ledger::storage::{TableReader as _, first_difference};
 use conclave_protocol::table::{StorageError, Table};
 use conclave_protocol::types::Sequence;

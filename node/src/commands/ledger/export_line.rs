@@ -6,7 +6,7 @@
 use super::block::{Block, EXPORT_VERSION};
 use conclave_crypto::digest::Digest;
 use conclave_crypto::signature::{Signature, Signed};
-use conclave_ledger::ledger::StoredBlock;
+use conclave_ledger::blocks::StoredBlock;
 use conclave_protocol::bundle::BundlePath;
 use conclave_protocol::commit_proof::CommitCertificateText;
 use conclave_protocol::json_comparison::compare;

@@ -4,7 +4,7 @@ use super::extended::Ledger;
 use super::{Home, unreadable};
 use crate::commands::{CommandError, unwritable};
 use conclave_config::Attribution;
-use conclave_ledger::ledger::epoch_ends;
+use conclave_ledger::blocks::epoch_ends;
 use conclave_ledger::storage::TableReader as _;
 use conclave_protocol::commit_proof::CommitCertificateText;
 use conclave_protocol::epoch_chain::{EpochChain, EpochLink};

@@ -6,7 +6,7 @@ use crate::commands::CommandError;
 use crate::machine;
 use crate::storage::{Kind, RocksStorage};
 use conclave_config::ExitCode;
-use conclave_ledger::ledger::{lowest, stored_block};
+use conclave_ledger::blocks::{lowest, stored_block};
 use conclave_ledger::own_snapshot::OwnSnapshot;
 use conclave_protocol::types::Sequence;
 use std::path::Path;

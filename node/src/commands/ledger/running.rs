@@ -8,7 +8,7 @@ use crate::commands::{CommandError, own_replica};
 use crate::http::snapshot::NEWS_DELAY_MAX;
 use crate::storage::{Kind, RocksStorage};
 use conclave_config::ExitCode;
-use conclave_ledger::ledger::awaits_certified_state;
+use conclave_ledger::blocks::awaits_certified_state;
 use conclave_protocol::types::Sequence;
 use std::thread::sleep;
 use std::time::{Duration, Instant};

@@ -7,7 +7,7 @@ use crate::commands::{CommandError, tell};
 use conclave_config::ExitCode;
 use conclave_config::saved_seal::SavedSeal;
 use conclave_crypto::Digest;
-use conclave_ledger::ledger::awaits_certified_state;
+use conclave_ledger::blocks::awaits_certified_state;
 use conclave_ledger::registry::{Registry, stored_generation};
 use conclave_ledger::storage::{Storage, TableReader};
 use conclave_protocol::call_json::bytes;

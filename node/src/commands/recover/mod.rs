@@ -16,7 +16,7 @@ use crate::storage::{Layered, RocksStorage};
 use conclave_config::ExitCode;
 use conclave_config::program::streams::{remarks, takes_standard_output};
 use conclave_crypto::Digest;
-use conclave_ledger::ledger::header;
+use conclave_ledger::blocks::header;
 use conclave_ledger::storage::Storage;
 use conclave_protocol::types::Sequence;
 use report::Report;

@@ -8,8 +8,8 @@ use conclave_config::home::members_file::MembersFile;
 use conclave_consensus::host::journals;
 use conclave_crypto::digest::Digest;
 use conclave_engines::journaled::Journaled;
-use conclave_ledger::ledger::header;
-use conclave_protocol::message::LedgerTip;
+use conclave_ledger::blocks::header;
+use conclave_protocol::decision::LedgerTip;
 use conclave_protocol::types::Sequence;
 use std::path::Path;
 

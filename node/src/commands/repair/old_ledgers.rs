@@ -6,7 +6,7 @@ use crate::commands::ledger::{Home, height, unreadable};
 use crate::storage::place::{self, is_vacant};
 use crate::storage::{Kind, OpenError, RocksStorage};
 use conclave_config::ExitCode;
-use conclave_ledger::ledger::{floor, header, lowest};
+use conclave_ledger::blocks::{floor, header, lowest};
 use conclave_protocol::table::StorageError;
 use conclave_protocol::types::Sequence;
 use std::fs;

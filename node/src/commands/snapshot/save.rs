@@ -11,7 +11,7 @@ use crate::storage::{Kind, Layered, holder};
 use conclave_config::ExitCode;
 use conclave_config::home::node_config::NodeHome;
 use conclave_consensus::host::journals;
-use conclave_ledger::ledger::awaits_certified_state;
+use conclave_ledger::blocks::awaits_certified_state;
 use conclave_ledger::snapshot_file::{self, Chunks, Part, SnapshotError};
 use conclave_protocol::types::Sequence;
 use indicatif::DecimalBytes;

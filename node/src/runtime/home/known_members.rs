@@ -3,7 +3,7 @@
 use conclave_config::home::members_file::MembersFile;
 use conclave_config::home::owner_file;
 use conclave_crypto::{Digest, PublicKey};
-use conclave_ledger::ledger::LedgerHandle;
+use conclave_ledger::blocks::LedgerHandle;
 use conclave_ledger::storage::Storage;
 use conclave_protocol::epoch_chain::{ChainError, EpochChain, EpochLink};
 use conclave_protocol::membership::{Genesis, Member};

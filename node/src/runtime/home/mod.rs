@@ -28,7 +28,7 @@ use conclave_config::home::replica_keys;
 use conclave_consensus::host::{LedgerTask, ReplicaEvent};
 use conclave_crypto::signature::Signed;
 use conclave_crypto::{PublicKey, SecretKey};
-use conclave_ledger::ledger::LedgerHandle;
+use conclave_ledger::blocks::LedgerHandle;
 use conclave_protocol::frames::introduction::Introduction;
 use conclave_protocol::membership::Member;
 use conclave_protocol::roster::Roster;

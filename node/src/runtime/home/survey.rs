@@ -2,8 +2,8 @@
 
 use crate::runtime::home_report::Findings;
 use crate::storage::RocksStorage;
+use conclave_ledger::blocks::LedgerHandle;
 use conclave_ledger::executor::unfinished_recovery;
-use conclave_ledger::ledger::LedgerHandle;
 use conclave_ledger::storage::TableReader;
 use conclave_protocol::membership::Genesis;
 use conclave_protocol::message::{Change, EpochEnd};

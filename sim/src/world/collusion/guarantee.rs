@@ -8,7 +8,7 @@ use crate::node::{Ended, Node};
 use conclave_crypto::keys::KeyCache;
 use conclave_crypto::signature::{Signable as _, Signature, Signed};
 use conclave_crypto::{Digest, reached};
-use conclave_ledger::ledger::StoredBlock;
+use conclave_ledger::blocks::StoredBlock;
 use conclave_protocol::evidence::{Accusation, Evidence, Verdict};
 use conclave_protocol::key_changes::{KeyChange, changes_of};
 use conclave_protocol::membership::Genesis;

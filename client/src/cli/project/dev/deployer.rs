@@ -7,8 +7,8 @@ use conclave_client_lib::secret_fields::Declaration;
 use conclave_client_lib::text::printable;
 use conclave_config::shell_word;
 use conclave_module::{Module, digest, with_fixed_versions};
-use conclave_protocol::applications::Answer;
-use conclave_protocol::governance::{Deploy, Motion, Operation, Reply};
+use conclave_protocol::applications::{Answer, Deploy};
+use conclave_protocol::governance::{Motion, Operation, Reply};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 

@@ -6,17 +6,10 @@
 use super::super::leading::APPEND_BYTES_MAX;
 use super::super::message::{Append, Position};
 use super::message::Succession;
-use super::takeover::Takeover;
+use super::takeover::{Pull, Takeover};
 use crate::engine::To;
 use conclave_crypto::{mistake, reached};
 use conclave_protocol::types::{ReplicaId, Sequence, Term};
-
-/// A question that awaits its answer.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) struct Pull {
-    source: ReplicaId,
-    after: Position,
-}
 
 impl Takeover<'_> {
     /// Asks this replica for its log, unless it is asked already.

@@ -6,11 +6,11 @@
 //! promised. That is the condition on which Raft elects, so Raft's proof of safety holds as it is.
 
 use super::super::Raft;
-use super::super::election::{Manner, Role};
+use super::super::election::Manner;
 use super::super::message::Position;
 use super::message::{Message, Succession};
-use super::pulling::Pull;
 use crate::engine::{After, Effect, To};
+use crate::raft::Role;
 use conclave_crypto::{mistake, reached};
 use conclave_protocol::protocols::Relative;
 use conclave_protocol::quorum::Faults;
@@ -62,6 +62,13 @@ pub(super) struct Candidacy {
     longest_timeout_ms: u64,
     /// The pull that awaits its answer.
     pub(super) pull: Option<Pull>,
+}
+
+/// A candidate's request for another replica's entries.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Pull {
+    pub(super) source: ReplicaId,
+    pub(super) after: Position,
 }
 
 impl State {

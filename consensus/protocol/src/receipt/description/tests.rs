@@ -1,6 +1,6 @@
 use super::*;
-use crate::applications::Write;
-use crate::governance::{Denial, Deployment, Deployments, Motion};
+use crate::applications::{Deployment, Deployments, Write};
+use crate::governance::{Denial, Motion};
 use crate::kv::call::{
     Call, Entry, KeyRange, LeaseCall, LeaseId, OpResult, Put, Range, RangeResult, Response,
     Revision, Txn,

@@ -1,6 +1,7 @@
 //! Finds the row that a fault of memory or disk has changed.
 
-use super::{META_CHECKPOINT, checkpoint, read};
+use super::{META_CHECKPOINT, checkpoint};
+use crate::rows::read;
 use crate::state_trie;
 use crate::storage::Storage;
 use conclave_protocol::message::Checkpoint;

@@ -13,11 +13,11 @@ const SMALL_ROW_BYTES: usize = 4 << 10;
 /// Changes in their order, with the rows that they replaced.
 #[derive(Debug, Default)]
 pub struct Recording {
-    pub(super) changes: Vec<Change>,
-    pub(super) replaced: Vec<u8>,
+    pub(crate) changes: Vec<Change>,
+    pub(crate) replaced: Vec<u8>,
 }
 
-/// The change of one key. [`BlockChanges`](super::BlockChanges) turns it into an event.
+/// The change of one key. [`BlockChanges`](crate::changelog::BlockChanges) turns it into an event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Change {
     /// Its place among all changes.
@@ -26,8 +26,8 @@ pub struct Change {
     #[serde(with = "serde_bytes")]
     pub key: Vec<u8>,
     /// `None` for a delete.
-    pub(super) written: Option<Written>,
-    pub(super) previous: Previous,
+    pub(crate) written: Option<Written>,
+    pub(crate) previous: Previous,
 }
 
 /// The key after a put.
@@ -167,7 +167,7 @@ impl Span {
     }
 
     /// That part of these bytes, if they are long enough.
-    pub(super) fn of(self, bytes: &[u8]) -> Option<&[u8]> {
+    pub(crate) fn of(self, bytes: &[u8]) -> Option<&[u8]> {
         bytes.get(self.offset as usize..)?.get(..self.length as usize)
     }
 }

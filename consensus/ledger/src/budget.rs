@@ -123,7 +123,7 @@ impl Budget {
     }
 
     /// Counts bytes that a transaction examines.
-    pub(super) fn examine_in_transaction(&mut self, bytes: usize) -> Result<(), Refusal> {
+    pub(crate) fn examine_in_transaction(&mut self, bytes: usize) -> Result<(), Refusal> {
         self.examine_bytes(bytes).map_err(|error| {
             let (what, limit) = if error == CallError::BlockFull {
                 (EXAMINED_IN_FULL_BLOCK, FREE.bytes + self.block.bytes)
@@ -136,7 +136,7 @@ impl Budget {
     }
 
     /// Whether so many more bytes can be examined without a refusal.
-    pub(super) fn suffices_for(&self, bytes: usize) -> bool {
+    pub(crate) fn suffices_for(&self, bytes: usize) -> bool {
         self.examined.bytes.saturating_add(bytes) <= CALL_MAX.bytes.min(self.block.bytes)
     }
 

@@ -1,5 +1,5 @@
+use crate::budget::BlockBudget;
 use crate::fixture::switched::Store;
-use crate::kv::budget::BlockBudget;
 use conclave_protocol::fixture::{ADMIN, READER, WRITER, key};
 use conclave_protocol::key_changes::{KeyChange, changes};
 use conclave_protocol::kv::call::{

@@ -5,9 +5,9 @@
 //! itself is the first, because only its header came with the state. Filling ends at the ledger's floor.
 
 use super::{
-    FirstBlock, LedgerHandle, META_FIRST, damaged, epoch_end_key, header, height_key, read,
-    results, results_key,
+    FirstBlock, LedgerHandle, META_FIRST, epoch_end_key, header, height_key, results, results_key,
 };
+use crate::rows::{damaged, read};
 use crate::storage::{Durability, Storage, WriteBatch};
 use conclave_crypto::mistake;
 use conclave_protocol::decision::Committed;

@@ -6,7 +6,8 @@
 //! start. Meanwhile execution goes on, and stores its dirty rows under the next interval. Jobs run in order of height,
 //! one at a time.
 
-use super::{META_CHECKPOINT, META_TRIE_AHEAD, dirty_key, pending_key, read};
+use super::{META_CHECKPOINT, META_TRIE_AHEAD, dirty_key, pending_key};
+use crate::rows::read;
 use crate::state_trie::{self, DirtyLeaf, NodeCache};
 use crate::storage::{Durability, Snapshot, Storage, WriteBatch};
 use conclave_crypto::digest::Digest;
@@ -189,7 +190,7 @@ pub(crate) fn fold<S: Storage>(
 }
 
 /// All rows that changed in the intervals from `interval_start` on, in the order of their blocks.
-pub(super) fn dirty_after<S: Storage>(
+pub(crate) fn dirty_after<S: Storage>(
     storage: &S,
     interval_start: Sequence,
 ) -> Result<Vec<(Digest, DirtyLeaf)>, StorageError> {
@@ -226,7 +227,7 @@ fn dirty_between<S: Storage>(
 /// The rows that one block changed. They are decoded one by one: range deletes and leases remove keys that the batch
 /// does not name, so the list may be longer than `wire::STORED_BYTES_MAX`.
 fn dirty_leaves(key: &[u8], value: &[u8]) -> Result<Vec<(Digest, DirtyLeaf)>, StorageError> {
-    let damaged = |reason: &str| super::damaged(Table::Dirty, key, reason);
+    let damaged = |reason: &str| crate::rows::damaged(Table::Dirty, key, reason);
     let malformed = |error: WireError| damaged(&error.to_string());
     let (count, mut rest) = wire::decode_first::<u64>(value, usize::MAX).map_err(malformed)?;
     let mut leaves = Vec::new();

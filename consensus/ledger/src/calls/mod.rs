@@ -4,56 +4,18 @@
 //! changelog differs between replicas, so a result that depended on it would split the ledger.
 
 mod ops;
+mod stamp;
 #[cfg(test)]
 mod tests;
 
 use super::budget::charged;
-use super::{Budget, Revisions, Writer, stamp};
+use crate::kv::{CallContext, Stop, Writer};
 use crate::leases;
 use crate::overlay::TransactionView;
-use crate::state_machine::{Context, StateView};
+use crate::revisions::Revisions;
+use crate::state_machine::StateView;
 use conclave_protocol::kv::call::{Call, CallError, Implied, Reply, Response, Revision};
-use conclave_protocol::outcome::Refusal;
 use conclave_protocol::table::StorageError;
-use conclave_protocol::types::RequestPosition;
-
-/// The facts that a call may use, and its budget.
-#[derive(Debug)]
-pub struct CallContext<'a> {
-    /// The block, the client and the limits.
-    pub request: &'a Context<'a>,
-    /// The request's place in the ledger.
-    pub position: RequestPosition,
-    /// The work that the call may still do.
-    pub budget: Budget,
-}
-
-/// Why a call ends without effect.
-#[derive(Debug)]
-pub enum Stop {
-    /// Every replica refuses it alike.
-    Refused(CallError),
-    /// This replica's storage failed.
-    Storage(StorageError),
-}
-
-impl From<CallError> for Stop {
-    fn from(error: CallError) -> Self {
-        Self::Refused(error)
-    }
-}
-
-impl From<Refusal> for Stop {
-    fn from(refusal: Refusal) -> Self {
-        Self::Refused(refusal.into())
-    }
-}
-
-impl From<StorageError> for Stop {
-    fn from(error: StorageError) -> Self {
-        Self::Storage(error)
-    }
-}
 
 /// Executes the call in these operations, in a cluster that has switched, and returns its result.
 ///

@@ -3,7 +3,8 @@
 //! The floor moves in the write that deletes the blocks, and never falls. The ends of epochs stay, since they prove the
 //! members to peers, clients and auditors.
 
-use super::{FirstBlock, LedgerHandle, META_FIRST, META_FLOOR, height_key, read, results_key};
+use super::{FirstBlock, LedgerHandle, META_FIRST, META_FLOOR, height_key, results_key};
+use crate::rows::read;
 use crate::storage::{Durability, Storage, WriteBatch};
 use conclave_crypto::mistake;
 use conclave_protocol::table::{StorageError, Table};

@@ -1,7 +1,8 @@
 use super::*;
+use crate::budget::Budget;
 use crate::executor::Executor;
 use crate::fixture::*;
-use crate::kv::{Budget, KeyValueStore};
+use crate::kv::KeyValueStore;
 use crate::memory_storage::MemoryStorage;
 use crate::state_machine::{Context, StateView};
 use crate::storage::{Durability, TableReader as _, WriteBatch};
@@ -123,7 +124,7 @@ fn a_value_changed_above_the_last_certificate_is_found_by_executing_the_blocks_a
     let value = [&row[..row.len() - 1], b"w"].concat();
     let leaf = state_trie::DirtyLeaf::new(Table::Store, b"k3", Some(&value));
     rewrite(&storage, Table::Store, b"k3", Some(value));
-    let key = super::super::dirty_key(Sequence(9), Sequence(10));
+    let key = crate::blocks::dirty_key(Sequence(9), Sequence(10));
     rewrite(&storage, Table::Dirty, &key, Some(wire::encode(&vec![leaf])));
     let (height, reason) = executed_again(&storage).bad.expect("the change is found");
     assert_eq!((height.0, reason.contains("\"k3\" of store")), (9, true), "{reason}");
@@ -141,7 +142,7 @@ fn a_certificate_that_no_quorum_signed_is_found() {
         let (storage, checkpoints) = forged(8);
         let mut certificate = certify(checkpoints.last().unwrap());
         forge(&mut certificate, nobody);
-        let key = super::super::certificate_key(Sequence(8));
+        let key = crate::blocks::certificate_key(Sequence(8));
         rewrite(&storage, Table::Checkpoints, &key, Some(wire::encode(&certificate)));
         let (height, reason) = found(&storage).expect("the forgery is found");
         assert_eq!((height, reason.contains("proves nothing")), (8, true), "{reason}");
@@ -169,7 +170,7 @@ type Case<'a> = (&'a str, Table, &'a [u8], Option<Vec<u8>>, &'a str);
 
 #[test]
 fn a_changed_block_is_found_and_named() {
-    let (key, results) = (height_key(Sequence(3)), super::super::results_key(Sequence(3)));
+    let (key, results) = (height_key(Sequence(3)), crate::blocks::results_key(Sequence(3)));
     let other = sound(7).get(Table::Bodies, &height_key(Sequence(4))).unwrap();
     let cases: [Case<'_>; 8] = [
         ("header gone", Table::Blocks, &key, None, "header is missing"),

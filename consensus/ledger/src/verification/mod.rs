@@ -7,19 +7,19 @@
 //! proves the answers above the last certificate. A pruned ledger is checked from its floor on, and is executed again
 //! from its [`OwnSnapshot`].
 
-use super::damage::damaged_row;
-use super::{
+use crate::blocks::{
     CertificateCheck, Chain, FirstBlock, META_CHECKPOINT, META_FIRST, META_TIP, META_TRIE_AHEAD,
-    StateAt, TipRecord, checkpoint, epoch_end, header, height_key, lowest, read,
-    stable_certificate, stored_block,
+    StateAt, TipRecord, certificate, damaged_row, dirty_after, epoch_end, header, height_key,
+    lowest, stable_certificate, stored_block,
 };
 use crate::executor::Replay;
 use crate::own_snapshot::OwnSnapshot;
+use crate::rows::{damaged, read};
 use crate::state_machine::StateMachine;
 use crate::state_trie;
 use crate::storage::Storage;
 use conclave_protocol::membership::Genesis;
-use conclave_protocol::message::{BlockHeader, Checkpoint, CheckpointCertificate};
+use conclave_protocol::message::{Checkpoint, CheckpointCertificate};
 use conclave_protocol::table::{StorageError, Table};
 use conclave_protocol::transfer_target::TransferTarget;
 use conclave_protocol::types::Sequence;
@@ -71,7 +71,7 @@ pub fn verify<S: Storage>(
 ) -> Result<Verified, StorageError> {
     let tip: Option<TipRecord> = read(storage, Table::Meta, META_TIP)?;
     let Some(tip) = tip else {
-        return Err(super::damaged(Table::Meta, META_TIP, "the ledger has no tip"));
+        return Err(damaged(Table::Meta, META_TIP, "the ledger has no tip"));
     };
     let transferred: Option<FirstBlock> = read(storage, Table::Meta, META_FIRST)?;
     let first = lowest(storage)?;
@@ -151,24 +151,6 @@ pub fn execute_again<S: Storage, R: Storage, M: StateMachine>(
     Ok(())
 }
 
-/// The CHECKPOINTs at this block, if the ledger has them. It keeps those at the last block of every epoch and at the
-/// newest stable checkpoint.
-///
-/// # Errors
-/// When the storage fails.
-pub fn certificate<S: Storage>(
-    storage: &S,
-    header: &BlockHeader,
-    stable: Option<&CheckpointCertificate>,
-) -> Result<Option<CheckpointCertificate>, StorageError> {
-    if header.next_epoch != header.epoch
-        && let Some(end) = epoch_end(storage, header.epoch)?
-    {
-        return Ok(Some(end.certificate));
-    }
-    Ok(stable.filter(|stable| stable.checkpoint.height == header.height).cloned())
-}
-
 struct Walk<'a, S> {
     storage: &'a S,
     chain: Chain<'a>,
@@ -232,7 +214,7 @@ impl<S: Storage> Walk<'_, S> {
         let snapshot = self.storage.snapshot().map_err(at_tip)?;
         let stood: Option<Checkpoint> =
             read(self.storage, Table::Meta, META_CHECKPOINT).map_err(at_tip)?;
-        let dirty = checkpoint::dirty_after(
+        let dirty = dirty_after(
             self.storage,
             stood.as_ref().map_or(Sequence(1), |stood| stood.height.next()),
         )
@@ -275,5 +257,4 @@ fn text(error: impl std::fmt::Display) -> String {
 }
 
 #[cfg(test)]
-#[path = "verify_tests.rs"]
 mod tests;

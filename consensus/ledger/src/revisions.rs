@@ -1,7 +1,7 @@
 //! The replicated counter of revisions: the row `#revisions` of [`Table::Coordination`], which exists from the switch to
 //! cluster version 2 on. Its value is the canonical encoding of [`Revisions`].
 
-use crate::ledger;
+use crate::rows::{damaged, parse};
 use crate::state_machine::StateView;
 use crate::storage::TableReader;
 use conclave_crypto::mistake;
@@ -31,7 +31,7 @@ impl Revisions {
     pub fn load(state: &(impl TableReader + ?Sized)) -> Result<Option<Self>, StorageError> {
         let mut found = None;
         state.inspect(Table::Coordination, KEY, &mut |row| {
-            found = Some(ledger::parse(Table::Coordination, KEY, row));
+            found = Some(parse(Table::Coordination, KEY, row));
         })?;
         found.transpose()
     }
@@ -72,7 +72,7 @@ impl Revisions {
 
     /// The error for a state of cluster version 2 that lacks the counter.
     pub(crate) fn missing() -> StorageError {
-        ledger::damaged(Table::Coordination, KEY, "the counter of revisions is missing")
+        damaged(Table::Coordination, KEY, "the counter of revisions is missing")
     }
 
     pub(crate) fn store(self, view: &mut dyn StateView) {

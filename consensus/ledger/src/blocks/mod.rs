@@ -38,23 +38,23 @@ mod checkpoint;
 mod damage;
 mod fill;
 mod floor;
+mod last_answers;
 mod lookup;
 mod reader;
 mod row_proofs;
 mod supplies;
-mod verify;
 
 pub use chain::{CertificateCheck, Chain};
 pub use checkpoint::{CheckpointJob, StateAt};
-pub(crate) use checkpoint::{PendingCheckpoint, TrieLock, fold};
+pub(crate) use checkpoint::{PendingCheckpoint, TrieLock, dirty_after, fold};
 pub use damage::damaged_row;
 pub use fill::{BLOCK_BYTES_MAX, FillError, StoredBlock, stored_block};
 pub use floor::{floor, lowest};
 pub use lookup::Lookup;
 pub use reader::LedgerHandle;
 pub use supplies::BatchSupplier;
-pub use verify::{Verified, certificate, execute_again, verify};
 
+use crate::rows::{parse, read};
 use crate::storage::Storage;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::merkle::{MerklePath, MerkleTree};
@@ -67,9 +67,6 @@ use conclave_protocol::quorum::Faults;
 use conclave_protocol::table::{StorageError, Table};
 use conclave_protocol::types::{Epoch, ReplicaId, Sequence, Timestamp};
 use conclave_protocol::version::ClusterVersion;
-use conclave_protocol::wire;
-use data_encoding::HEXLOWER;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 /// The format of a new ledger.
@@ -226,29 +223,6 @@ pub(crate) fn dirty_key(interval: Sequence, height: Sequence) -> [u8; 16] {
     key
 }
 
-/// Reads and decodes one row.
-pub fn read<T: DeserializeOwned, S: Storage>(
-    storage: &S,
-    table: Table,
-    key: &[u8],
-) -> Result<Option<T>, StorageError> {
-    storage.get(table, key)?.map(|bytes| parse(table, key, &bytes)).transpose()
-}
-
-/// Decodes a row that we wrote. Rows may be larger than a frame, for a block has many results.
-pub fn parse<T: DeserializeOwned>(
-    table: Table,
-    key: &[u8],
-    bytes: &[u8],
-) -> Result<T, StorageError> {
-    wire::decode_stored(bytes).map_err(|error| damaged(table, key, &error.to_string()))
-}
-
-pub(crate) fn damaged(table: Table, key: &[u8], reason: &str) -> StorageError {
-    let location = format!("{}/{}", table.name(), HEXLOWER.encode_display(key));
-    StorageError { operation: "decode", location, reason: reason.to_owned() }
-}
-
 /// A block's header, where the ledger has it.
 ///
 /// # Errors
@@ -287,7 +261,10 @@ pub fn stable_certificate<S: Storage>(
     }
 }
 
-fn epoch_end<S: Storage>(storage: &S, epoch: Epoch) -> Result<Option<EpochEnd>, StorageError> {
+pub(crate) fn epoch_end<S: Storage>(
+    storage: &S,
+    epoch: Epoch,
+) -> Result<Option<EpochEnd>, StorageError> {
     read(storage, Table::Checkpoints, &epoch_end_key(epoch))
 }
 
@@ -312,4 +289,22 @@ pub fn epoch_ends<S: Storage>(
 pub fn awaits_certified_state(storage: &impl Storage) -> Result<bool, StorageError> {
     let diverged = storage.get(Table::Meta, META_DIVERGED)?.is_some();
     Ok(diverged || crate::staging::Swap::interrupted(storage.snapshot()?)?.is_some())
+}
+
+/// The CHECKPOINTs at this block, if the ledger has them. It keeps those at the last block of every epoch and at the
+/// newest stable checkpoint.
+///
+/// # Errors
+/// When the storage fails.
+pub fn certificate<S: Storage>(
+    storage: &S,
+    header: &BlockHeader,
+    stable: Option<&CheckpointCertificate>,
+) -> Result<Option<CheckpointCertificate>, StorageError> {
+    if header.next_epoch != header.epoch
+        && let Some(end) = epoch_end(storage, header.epoch)?
+    {
+        return Ok(Some(end.certificate));
+    }
+    Ok(stable.filter(|stable| stable.checkpoint.height == header.height).cloned())
 }

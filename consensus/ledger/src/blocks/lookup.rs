@@ -4,18 +4,13 @@
 //! change of views a client sends a whole window of requests again, and those of one block follow each other. So the
 //! answers of the block that was read last stay in memory, and each lookup reports how many bytes it had to read.
 
-use super::{LedgerHandle, read, replies, results_key};
+use super::last_answers::Answers;
+use super::{LedgerHandle, replies};
 use crate::sessions;
 use crate::storage::Storage;
-use conclave_crypto::digest::Digest;
-use conclave_crypto::merkle::MerkleTree;
-use conclave_protocol::message::{
-    BlockHeader, BlockReplies, BlockResult, SignedRequest, results_tree,
-};
-use conclave_protocol::table::{StorageError, Table};
+use conclave_protocol::message::{BlockReplies, SignedRequest};
+use conclave_protocol::table::StorageError;
 use conclave_protocol::types::RequestPosition;
-use parking_lot::Mutex;
-use std::sync::Arc;
 
 /// An answer from an earlier block.
 #[derive(Debug)]
@@ -24,45 +19,6 @@ pub struct Lookup {
     pub replies: BlockReplies,
     /// Bytes of answers that were decoded and hashed for it; 0 if they were in memory.
     pub bytes_read: usize,
-}
-
-/// The answers of one block.
-struct Answers {
-    /// The hash of the block's header. The height does not identify the block: if the ledger is replaced, another block
-    /// may have the same height.
-    block: Digest,
-    results: Vec<BlockResult>,
-    tree: MerkleTree,
-}
-
-/// The answers of the block that was read last. The cap on a block's answers bounds their size.
-#[derive(Default)]
-pub(super) struct LastAnswers(Mutex<Option<Arc<Answers>>>);
-
-impl LastAnswers {
-    /// A block's answers, and how many bytes were read for them.
-    fn of<S: Storage>(
-        &self,
-        storage: &S,
-        header: &BlockHeader,
-    ) -> Result<Option<(Arc<Answers>, usize)>, StorageError> {
-        let block = header.hash();
-        // A thread that panicked while it held the lock left the old answers or none, and both are valid.
-        let mut last = self.0.lock();
-        if let Some(answers) = last.as_ref().filter(|answers| answers.block == block) {
-            return Ok(Some((answers.clone(), 0)));
-        }
-        // Two blocks of answers are never held at once.
-        *last = None;
-        let key = results_key(header.height);
-        let Some(results) = read::<Vec<BlockResult>, S>(storage, Table::Blocks, &key)? else {
-            return Ok(None);
-        };
-        let bytes = results.iter().map(|result| result.outcome.len()).sum();
-        let answers = Arc::new(Answers { block, tree: results_tree(&results), results });
-        *last = Some(answers.clone());
-        Ok(Some((answers, bytes)))
-    }
 }
 
 impl<S: Storage> LedgerHandle<S> {

@@ -1,10 +1,9 @@
 //! Executing the operations of a call on keys, by the rules of etcd.
 
-use super::{CallContext, Stop};
-use crate::kv::budget::{Budget, charged};
-use crate::kv::revisions::Revisions;
-use crate::kv::writer::Writer;
+use crate::budget::{Budget, charged};
+use crate::kv::{CallContext, Stop, Writer};
 use crate::leases;
+use crate::revisions::Revisions;
 use crate::state_machine::StateView;
 use conclave_protocol::kv::Row;
 use conclave_protocol::kv::call::{

@@ -2,11 +2,9 @@
 //!
 //! Each block is written in one atomic batch, so a reader never finds a part of a block that is being written.
 
-use super::lookup::LastAnswers;
-use super::{
-    ASIDE, ASIDE_END, META_CHECKPOINT, META_TIP, StateAt, TipRecord, damaged, header, height_key,
-    read,
-};
+use super::last_answers::LastAnswers;
+use super::{ASIDE, ASIDE_END, META_CHECKPOINT, META_TIP, StateAt, TipRecord, header, height_key};
+use crate::rows::{damaged, read};
 use crate::storage::Storage;
 use conclave_crypto::digest::Digest;
 use conclave_crypto::keys::SecretKey;
